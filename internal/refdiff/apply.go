@@ -153,6 +153,8 @@ func (f *fixer) read(part []byte) (any bool, err error) {
 				return any, err
 			} else if f.wrongs, err = binary.ReadUvarint(f.in[streamWrongs]); err != nil {
 				return any, err
+			} else if f.zeros == 0 && f.wrongs == 0 { // a hostile delta has billions of these
+				return any, errors.New("it has a correction of no bytes")
 			}
 		}
 		if f.over {

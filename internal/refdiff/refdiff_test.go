@@ -89,7 +89,7 @@ func TestHostilePair(t *testing.T) {
 	}
 }
 
-// Whatever the two files are, the delta makes one of the other.
+// Whatever the two files are, the delta makes one of the other. If it is damaged, it makes no third one.
 func TestAnyFiles(t *testing.T) {
 	program := this(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -118,25 +118,8 @@ func TestAnyFiles(t *testing.T) {
 			!bytes.Equal(out.Bytes(), new) {
 			t.Fatalf("%v, %d bytes instead of %d", err, out.Len(), len(new))
 		}
-	})
-}
-
-// A delta that somebody has changed makes the right file, or an error.
-func FuzzApply(f *testing.F) {
-	old, new := hellos(f, "amd64")
-	delta, err := Make(old, new)
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(delta)
-	f.Fuzz(func(t *testing.T, delta []byte) {
-		var out bytes.Buffer
-		limited := &limited{&out, MaxFile}
-		if Apply(bytes.NewReader(old), bytes.NewReader(delta), int64(len(delta)), limited) == nil {
-			if h, err := ReadHead(bytes.NewReader(delta)); err != nil || uint64(out.Len()) != h.NewSize {
-				t.Errorf("%d bytes, %v", out.Len(), err)
-			}
-		}
+		delta[random.IntN(len(delta))] ^= 1 << random.IntN(8)
+		rightOrRefused(t, old, delta)
 	})
 }
 
@@ -148,11 +131,7 @@ func TestOtherNumbers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	head, raw := unpacked(t, old, delta)
-	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(maxWindow))
-	if err != nil {
-		t.Fatal(err)
-	}
+	_, raw := unpacked(t, old, delta)
 	rapid.Check(t, func(t *rapid.T) {
 		h, err := ReadHead(bytes.NewReader(delta))
 		if err != nil {
@@ -200,24 +179,12 @@ func TestOtherNumbers(t *testing.T) {
 				}
 			}
 		}
-		var body []byte
-		for i, s := range parts {
-			at := len(body)
-			body = enc.EncodeAll(s, body)
-			h.Streams[i] = uint64(len(body) - at)
-		}
-		hostile := append(h.encode(), body...)
-		var out bytes.Buffer
-		to := &limited{&out, int(head.NewSize)}
-		if Apply(bytes.NewReader(old), bytes.NewReader(hostile), int64(len(hostile)), to) == nil &&
-			!bytes.Equal(out.Bytes(), new) {
-			t.Error("another file, and no error")
-		}
+		rightOrRefused(t, old, packed(h, parts))
 	})
 }
 
 // unpacked returns the streams of a delta.
-func unpacked(t *testing.T, old, delta []byte) (*Head, [streams][]byte) {
+func unpacked(t testing.TB, old, delta []byte) (*Head, [streams][]byte) {
 	t.Helper()
 	h, err := ReadHead(bytes.NewReader(delta))
 	if err != nil {
@@ -292,18 +259,6 @@ func TestTooManyReferences(t *testing.T) {
 			}
 		})
 	}
-}
-
-type limited struct {
-	io.Writer
-	left int
-}
-
-func (l *limited) Write(p []byte) (int, error) {
-	if l.left -= len(p); l.left < 0 {
-		panic("more than it may")
-	}
-	return l.Writer.Write(p)
 }
 
 // A program with a new function costs about what the function has, although all that stands behind it has moved.
