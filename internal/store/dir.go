@@ -107,7 +107,7 @@ func (d *dir) Get(_ context.Context, key string, limit int64, unless string) (Ob
 	if err != nil {
 		return Object{}, err
 	}
-	body := newPatient(f)
+	body := patientFile(f, st.Size())
 	defer body.Close()
 	data, err := readAll(body, st.Size(), limit)
 	if err != nil {
@@ -135,7 +135,8 @@ func (d *dir) Open(_ context.Context, key string, offset int64) (*Stream, error)
 	}
 	// Every write makes a new file, so these three change with the content.
 	s := st.Sys().(*syscall.Stat_t)
-	return &Stream{newPatient(f), fmt.Sprintf("%x-%x-%x", s.Ino, st.ModTime().UnixNano(), st.Size()), st.Size()}, nil
+	etag := fmt.Sprintf("%x-%x-%x", s.Ino, st.ModTime().UnixNano(), st.Size())
+	return &Stream{patientFile(f, st.Size()), etag, st.Size()}, nil
 }
 
 func (d *dir) Delete(_ context.Context, key string) error {

@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"net/http"
-	"sync"
 	"time"
 )
 
@@ -23,95 +21,62 @@ type broken struct{ error }
 func (b broken) Is(target error) bool { return target == ErrTransient }
 func (b broken) Unwrap() error        { return b.error }
 
+// errStalls is the error of a body that was given up.
+var errStalls error = broken{fmt.Errorf("the body came slower than %d bytes a second", Slowest)}
+
 // patient is a body that ends by itself when it stalls.
 type patient struct {
-	body   io.ReadCloser
-	pieces chan piece
-	closed chan struct{}
-	close  func()
-	now    piece         // what of it is not read yet
-	left   time.Duration // how long the next bytes, SlowPatience at Slowest, may still take
-	got    int64         // of these bytes
+	body  io.ReadCloser
+	abort func()
+	left  time.Duration // how long the next bytes, SlowPatience at Slowest, may still take
+	got   int64         // of these bytes
+	err   error         // that has ended it
 }
 
-// A piece of a body is what one read has brought.
-type piece struct {
-	data []byte
-	err  error
-	in   *[buffer]byte // that holds data
+// newPatient returns a body that ends with ErrTransient when it stalls, so that nobody who reads it hangs. Only time
+// spent in Read counts: a reader who keeps to a rate, or whose disk is slow, is not held against the store. abort must
+// end a Read of the body that waits. Close calls it, too.
+func newPatient(body io.ReadCloser, abort func()) io.ReadCloser {
+	return &patient{body: body, abort: abort, left: SlowPatience}
 }
 
-// buffer is how many bytes of a body are read at once. An operator reads thousands of small bodies, and a new buffer
-// for each would cost more than the reading.
-const buffer = 32 << 10
-
-var buffers = sync.Pool{New: func() any { return new([buffer]byte) }}
-
-// newPatient returns a body that ends with ErrTransient when it stalls, so that
-// nobody who reads it hangs. Only time spent in Read counts: a reader who keeps to
-// a rate, or whose disk is slow, is not held against the store.
-func newPatient(body io.ReadCloser) io.ReadCloser {
-	p := &patient{body: body, pieces: make(chan piece), closed: make(chan struct{}), left: SlowPatience}
-	p.close = sync.OnceFunc(func() { close(p.closed) })
-	// A goroutine of its own reads the body and may be left behind: nothing ends a
-	// read(2) of a network folder whose server is gone.
-	go func() {
-		for {
-			in := buffers.Get().(*[buffer]byte)
-			n, err := body.Read(in[:])
-			if err != nil && err != io.EOF {
-				err = broken{fmt.Errorf("the body broke off: %w", err)}
-			}
-			select {
-			case p.pieces <- piece{in[:n], err, in}:
-			case <-p.closed:
-				buffers.Put(in)
-				return
-			}
-			if err != nil {
-				return
-			}
-		}
-	}()
-	return p
-}
-
-func (p *patient) Read(buf []byte) (int, error) {
-	if p.now.in == nil && p.now.err == nil {
-		p.now = p.next()
+func (p *patient) Read(buf []byte) (n int, _ error) {
+	if p.err != nil {
+		return 0, p.err
 	}
-	n := copy(buf, p.now.data)
-	if p.now.data = p.now.data[n:]; len(p.now.data) > 0 {
-		return n, nil
+	began, timer := time.Now(), time.AfterFunc(p.left, p.abort)
+	n, p.err = p.body.Read(buf)
+	if !timer.Stop() {
+		p.err = errStalls
+	} else if p.err != nil && p.err != io.EOF {
+		p.err = broken{fmt.Errorf("the body broke off: %w", p.err)}
 	}
-	if p.now.in != nil {
-		buffers.Put(p.now.in)
-		p.now.in = nil
+	p.left -= time.Since(began)
+	if p.got += int64(n); p.got >= Slowest*int64(SlowPatience/time.Second) {
+		p.got, p.left = 0, SlowPatience
 	}
-	return n, p.now.err
-}
-
-// next waits for the next piece.
-func (p *patient) next() piece {
-	began, timer := time.Now(), time.NewTimer(p.left)
-	defer timer.Stop()
-	select {
-	case next := <-p.pieces:
-		p.left -= time.Since(began)
-		if p.got += int64(len(next.data)); p.got >= Slowest*int64(SlowPatience/time.Second) {
-			p.got, p.left = 0, SlowPatience
-		}
-		return next
-	case <-timer.C:
-		return piece{err: broken{fmt.Errorf("the body came slower than %d bytes a second", Slowest)}}
-	case <-p.closed:
-		return piece{err: fs.ErrClosed}
-	}
+	return n, p.err
 }
 
 func (p *patient) Close() error {
-	p.close()
+	defer p.abort()
 	return p.body.Close()
+}
+
+// maxPiece is how many bytes of a file are read at once.
+const maxPiece = 32 << 10
+
+// patientFile is newPatient for a file of about this size. A goroutine of its own reads it and may be left behind:
+// nothing ends a read(2) of a network folder whose server is gone.
+func patientFile(f io.ReadCloser, size int64) io.ReadCloser {
+	r, w := io.Pipe()
+	go func() {
+		// An operator reads thousands of small files. Only as a plain Reader does f use the small buffer.
+		_, err := io.CopyBuffer(w, struct{ io.Reader }{f}, make([]byte, min(size, maxPiece-1)+1))
+		f.Close()
+		w.CloseWithError(err)
+	}()
+	return newPatient(r, func() { r.Close() })
 }
 
 // taker is a connection whose other side has SlowPatience to take what is written,
@@ -139,9 +104,12 @@ type Patient struct{ http.RoundTripper }
 
 // RoundTrip makes one request.
 func (t Patient) RoundTrip(r *http.Request) (*http.Response, error) {
-	a, err := t.RoundTripper.RoundTrip(r)
-	if err == nil && a.Body != http.NoBody {
-		a.Body = newPatient(a.Body)
+	ctx, abort := context.WithCancel(r.Context())
+	a, err := t.RoundTripper.RoundTrip(r.WithContext(ctx))
+	if err != nil {
+		abort()
+		return nil, err
 	}
-	return a, err
+	a.Body = newPatient(a.Body, abort)
+	return a, nil
 }

@@ -1,9 +1,13 @@
 package store
 
 import (
+	"bufio"
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"testing"
 	"testing/synctest"
@@ -45,23 +49,46 @@ func TestPatience(t *testing.T) {
 		"the reader is slow":             {chunk, 0, time.Hour, true},
 		"the reader is slower than that": {2 * Slowest, time.Second, time.Minute, true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r, buf, got, began := newPatient(&trickle{c.each, c.body, whole}), make([]byte, chunk), 0, time.Now()
-				n, err := 0, error(nil)
-				for ; err == nil; got += n {
-					n, err = r.Read(buf)
-					time.Sleep(c.reader)
-				}
-				if took := time.Since(began); c.comes && (err != io.EOF || got != whole) ||
-					!c.comes && (!errors.Is(err, ErrTransient) || took > SlowPatience) {
-					t.Errorf("%d of %d bytes in %s: %v", got, whole, took, err)
-				}
-				r.Close()
-				time.Sleep(time.Hour) // what was left behind ends
+		for kind, open := range map[string]func(*testing.T, *trickle) io.ReadCloser{
+			"file":   func(_ *testing.T, b *trickle) io.ReadCloser { return patientFile(b, whole) },
+			"server": served,
+		} {
+			t.Run(name+"/"+kind, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					r, buf, got, began := open(t, &trickle{c.each, c.body, whole}), make([]byte, chunk), 0, time.Now()
+					n, err := 0, error(nil)
+					for ; err == nil; got += n {
+						n, err = r.Read(buf)
+						time.Sleep(c.reader)
+					}
+					if took := time.Since(began); c.comes && (err != io.EOF || got != whole) ||
+						!c.comes && (!errors.Is(err, ErrTransient) || took > SlowPatience) {
+						t.Errorf("%d of %d bytes in %s: %v", got, whole, took, err)
+					}
+					r.Close()
+					time.Sleep(time.Hour) // what was left behind ends
+				})
 			})
-		})
+		}
 	}
+}
+
+// served returns a body as an HTTP client gets it.
+func served(t *testing.T, b *trickle) io.ReadCloser {
+	here, there := net.Pipe()
+	go func() {
+		defer there.Close()
+		_, _ = http.ReadRequest(bufio.NewReader(there))
+		fmt.Fprintf(there, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", b.left)
+		_, _ = io.Copy(there, b)
+	}()
+	client := http.Client{Transport: Patient{&http.Transport{
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return here, nil }}}}
+	a, err := client.Get("http://store.example.com/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return a.Body
 }
 
 // An upload ends by itself when the store takes no more of it.
