@@ -15,6 +15,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 
+	"github.com/go-json-experiment/json/jsontext"
+
 	"sluice/internal/outcome"
 )
 
@@ -211,11 +213,17 @@ func TestGolden(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := doc.encode(); !bytes.Equal(got, want) {
-				t.Errorf("written differently:\n%s", got)
-			}
 			if _, err := doc.decode(want); err != nil {
 				t.Error(err)
+			}
+			if kind, _, _ := strings.Cut(name, "-"); kind == "heartbeat" || kind == "boxes" { // older builds indent them
+				if err := (*jsontext.Value)(&want).Compact(); err != nil {
+					t.Fatal(err)
+				}
+				want = append(want, '\n')
+			}
+			if got := doc.encode(); !bytes.Equal(got, want) {
+				t.Errorf("written differently:\n%s", got)
 			}
 		})
 	}

@@ -22,6 +22,9 @@ const (
 	maxProbeDepth = 256
 )
 
+// decoders are used again, with the stacks that they have grown: an operator reads thousands of small documents.
+var decoders = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
+
 // strictDecode fills v from data: one object without trailing bytes, and without
 // unknown, duplicate, wrong-case, missing or null members. A member may only be missing
 // if its tag has omitzero. strictDecode returns the newest member that the document
@@ -30,14 +33,16 @@ func strictDecode(data []byte, v any) (newest, error) {
 	if bytes.HasPrefix(data, []byte("\xef\xbb\xbf")) {
 		return newest{}, errors.New("it begins with a byte-order mark")
 	}
-	if nesting(data) > maxDepth {
+	if deeper(data, maxDepth) {
 		return newest{}, fmt.Errorf("it nests deeper than %d", maxDepth)
 	}
 	// whole comes first, because it needs no memory. An attacker could send thousands of
 	// empty objects, and each would be large once it is decoded. To find duplicate members takes memory, so it leaves them
 	// to Unmarshal.
 	n := newest{step: One}
-	d := jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true))
+	d := decoders.Get().(*jsontext.Decoder)
+	defer decoders.Put(d)
+	d.Reset(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true))
 	err := n.whole(d, reflect.TypeOf(v).Elem())
 	if err == nil {
 		err = json.Unmarshal(data, v, json.RejectUnknownMembers(true))
@@ -72,6 +77,11 @@ func lowest(v any) newest {
 		panic(fmt.Sprintf("contract: a document of ours is not whole: %v", err))
 	}
 	return n
+}
+
+// deeper reports whether a document nests deeper than a limit. To count its brackets is faster, and mostly enough.
+func deeper(data []byte, limit int) bool {
+	return bytes.Count(data, []byte("{"))+bytes.Count(data, []byte("[")) > limit && nesting(data) > limit
 }
 
 // nesting returns how deep a document nests, even if it is not valid JSON. It uses no
@@ -177,6 +187,9 @@ func (n *newest) whole(d *jsontext.Decoder, t reflect.Type) error {
 		}
 		return misplaced{at, fmt.Errorf("%s is null: leave it out", place(d.StackPointer()))}
 	}
+	if kind != '[' && kind != '{' {
+		return d.SkipValue()
+	}
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
@@ -272,43 +285,40 @@ func names(t reflect.Type) []string {
 	return out
 }
 
-// find returns one member of an object. names leads to it. find keeps nothing of the others.
+// find returns one member of an object. names leads to it. find keeps nothing of the others, and reads no further.
 func find(data []byte, names ...string) (jsontext.Value, bool) {
+	d := decoders.Get().(*jsontext.Decoder)
+	defer decoders.Put(d)
+	d.Reset(bytes.NewBuffer(data))
 	for _, name := range names {
-		d := jsontext.NewDecoder(bytes.NewBuffer(data))
 		if t, err := d.ReadToken(); err != nil || t.Kind() != '{' {
 			return nil, false
 		}
-		var found jsontext.Value
-		for d.PeekKind() == '"' {
+		for {
 			t, err := d.ReadToken()
-			if err != nil {
+			if err != nil || t.Kind() != '"' {
 				return nil, false
 			}
-			if t.String() != name {
-				if d.SkipValue() != nil {
-					return nil, false
-				}
-				continue
+			if t.String() == name {
+				break
 			}
-			v, err := d.ReadValue()
-			if err != nil {
+			if d.SkipValue() != nil {
 				return nil, false
 			}
-			found = v.Clone()
-			break
 		}
-		if found == nil {
-			return nil, false
-		}
-		data = found
 	}
-	return data, true
+	v, err := d.ReadValue()
+	return v.Clone(), err == nil
 }
 
 // encode writes a document. The same document always becomes the same bytes.
-func encode(v any) []byte {
-	data, err := json.Marshal(v, json.Deterministic(true), jsontext.WithIndent("  "), jsontext.AllowInvalidUTF8(true))
+func encode(v any) []byte { return marshal(v, jsontext.WithIndent("  ")) }
+
+// dense is encode without white space, for what grows with the fleet. Inside an envelope nobody sees it.
+func dense(v any) []byte { return marshal(v, jsontext.Multiline(false)) }
+
+func marshal(v any, spacing json.Options) []byte {
+	data, err := json.Marshal(v, json.Deterministic(true), spacing, jsontext.AllowInvalidUTF8(true))
 	if err != nil {
 		panic(fmt.Sprintf("contract: a document of ours can't be written: %v", err)) // a mistake in a type of this package
 	}

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// MaxBoxes is the most bytes of the envelope with the accepted boxes: about 15,000 of them.
-const MaxBoxes = 4 << 20
+// MaxBoxes is the most bytes of the envelope with the accepted boxes: over 100,000 of them, whatever their names.
+const MaxBoxes = 40 << 20
 
 // Keys in the store that tell one box from another.
 const (
@@ -162,4 +162,4 @@ func (s Speaks) DecodeBoxes(data []byte) (Boxes, error) {
 }
 
 // Encode writes the list.
-func (b Boxes) Encode() []byte { return encode(b) }
+func (b Boxes) Encode() []byte { return dense(b) }

@@ -181,7 +181,7 @@ func (s Speaks) Check(l Ladder, found Step) error {
 // "unknown member".
 func probe(data []byte, names ...string) (Step, bool) {
 	var s Step
-	if nesting(data) > maxProbeDepth {
+	if deeper(data, maxProbeDepth) {
 		return s, false
 	}
 	member, ok := find(data, names...)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -54,29 +55,49 @@ type Target struct {
 // A spelling says what a name is made of. An operator reads those of thousands of boxes, and regular expressions take
 // longer.
 type spelling struct {
-	first, rest string // characters, all of ASCII
-	most        int    // characters of the whole name
+	first, rest class
+	most        int // characters of the whole name
 }
 
+// A class is a set of characters.
+type class uint8
+
 const (
-	small  = "abcdefghijklmnopqrstuvwxyz"
-	large  = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-	digits = "0123456789"
+	small class = 1 << iota
+	large
+	digits
+	dash
+	dot
+	underscore
+	hexDigits
+	base32Digits
 )
 
+// classes has those that each byte is in.
+var classes = func() (of [256]class) {
+	const letters = "abcdefghijklmnopqrstuvwxyz"
+	for c, members := range map[class]string{small: letters, large: strings.ToUpper(letters), digits: "0123456789",
+		dash: "-", dot: ".", underscore: "_", hexDigits: "0123456789abcdef", base32Digits: letters + "234567"} {
+		for _, m := range members {
+			of[m] |= c
+		}
+	}
+	return of
+}()
+
 var (
-	nameForm    = spelling{small, small + digits + "-", 32}
-	versionForm = spelling{small + large + digits, small + large + digits + "._-", 64}
-	machineForm = spelling{small + digits, small + digits, 16} // either half of a platform
-	idForm      = spelling{small + "234567", small + "234567", 26}
-	labelForm   = spelling{small + digits, small + digits + ".-", 63}
-	digestForm  = spelling{digits + "abcdef", digits + "abcdef", 2 * sha256.Size}
+	nameForm    = spelling{small, small | digits | dash, 32}
+	versionForm = spelling{small | large | digits, small | large | digits | dot | underscore | dash, 64}
+	machineForm = spelling{small | digits, small | digits, 16} // either half of a platform
+	idForm      = spelling{base32Digits, base32Digits, 26}
+	labelForm   = spelling{small | digits, small | digits | dot | dash, 63}
+	digestForm  = spelling{hexDigits, hexDigits, 2 * sha256.Size}
 )
 
 // fits reports whether a name is spelled like this.
 func (s spelling) fits(name []byte) bool {
-	return len(name) > 0 && len(name) <= s.most && strings.IndexByte(s.first, name[0]) >= 0 &&
-		len(bytes.TrimLeft(name[1:], s.rest)) == 0
+	return len(name) > 0 && len(name) <= s.most && classes[name[0]]&s.first != 0 &&
+		!slices.ContainsFunc(name[1:], func(c byte) bool { return classes[c]&s.rest == 0 })
 }
 
 // reserved has names that can't be components, because they mean something else in a
@@ -210,8 +231,9 @@ func (t Time) MarshalText() ([]byte, error) { return []byte(t.UTC().Format(TimeF
 
 // UnmarshalText reads the one form.
 func (t *Time) UnmarshalText(b []byte) error {
-	v, err := time.Parse(TimeForm, string(b))
-	if err != nil || !bytes.Equal(v.AppendFormat(make([]byte, 0, len(TimeForm)), TimeForm), b) {
+	// Package time has a fast way for RFC 3339. Of all that it accepts, only our form has these marks in these places.
+	var v time.Time
+	if len(b) != len(TimeForm) || b[len(time.DateTime)] != '.' || b[len(b)-1] != 'Z' || v.UnmarshalText(b) != nil {
 		return fmt.Errorf("%q is not a time: it must be like %s", clip(string(b)), At(time.Unix(1e9, 0)))
 	}
 	t.Time = v
@@ -223,7 +245,7 @@ func (t Time) MarshalJSON() ([]byte, error) { return []byte(`"` + t.String() + `
 
 // UnmarshalJSON reads the one form.
 func (t *Time) UnmarshalJSON(b []byte) error {
-	s, err := jsontext.AppendUnquote(nil, b)
+	s, err := jsontext.AppendUnquote(make([]byte, 0, len(TimeForm)), b)
 	if err != nil {
 		return err
 	}

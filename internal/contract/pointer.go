@@ -281,7 +281,7 @@ func checkObject(key string, size int64, c Component, v Version) error {
 }
 
 // keyPart is long enough for every file name that consists of valid names.
-var keyPart = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,254}$`)
+var keyPart = spelling{versionForm.first, versionForm.rest, 255}
 
 // KeyForm checks the name of an object: relative, clean, plain characters.
 func KeyForm(key string) error {
@@ -289,8 +289,8 @@ func KeyForm(key string) error {
 	if key == "" || len(key) > maxKey || key != path.Clean(key) || path.IsAbs(key) {
 		return fmt.Errorf("%q is no key: it must be a clean relative path of at most %d bytes", clip(key), maxKey)
 	}
-	for _, part := range strings.Split(key, "/") {
-		if !keyPart.MatchString(part) {
+	for part := range strings.SplitSeq(key, "/") {
+		if !keyPart.fits([]byte(part)) {
 			return fmt.Errorf("%q is no key: %q must be a letter or digit, then letters, digits and . _ -", clip(key),
 				clip(part))
 		}
@@ -488,7 +488,7 @@ type Core struct {
 
 // payloadOf returns the payload of an envelope and ignores its other members.
 func payloadOf(document []byte) ([]byte, error) {
-	if nesting(document) > maxProbeDepth {
+	if deeper(document, maxProbeDepth) {
 		return nil, fmt.Errorf("the document nests deeper than %d", maxProbeDepth)
 	}
 	var payload []byte
@@ -510,7 +510,7 @@ func DecodeCore(document []byte) (Core, error) {
 	if err != nil {
 		return c, fmt.Errorf("reading a routing core: %w", err)
 	}
-	if nesting(payload) > maxProbeDepth {
+	if deeper(payload, maxProbeDepth) {
 		return c, fmt.Errorf("reading a routing core: the payload nests deeper than %d", maxProbeDepth)
 	}
 	for _, m := range []struct {

@@ -588,7 +588,7 @@ func word(member, s string) error {
 }
 
 // Encode writes a heartbeat.
-func (h Heartbeat) Encode() []byte { return encode(h) }
+func (h Heartbeat) Encode() []byte { return dense(h) }
 
 // Tokens holds the hashes of the tokens that a door accepts, and the boxes whose client
 // certificates it does not accept.

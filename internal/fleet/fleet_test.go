@@ -572,7 +572,7 @@ func TestStatusOfNewerDocuments(t *testing.T) {
 		Platform: "linux-amd64",
 		Speaks:   contract.Spoken, Components: map[contract.Component]contract.ComponentStatus{}}
 	put(t, contract.StatusKey("box-3"), trust.Sign(contract.HeartbeatLadder,
-		newer(b.Encode(), `"schema": "1.0"`, `"schema": "2.0", "novel": []`), signed.Key("box-3")).Encode())
+		newer(b.Encode(), `"schema":"1.0"`, `"schema":"2.0", "novel": []`), signed.Key("box-3")).Encode())
 	for name, statement := range map[string][]byte{
 		"a minor to come":     newer(p.Encode(), `"schema": "1.0"`, `"schema": "1.7", "novel": 1`),
 		"a major to come":     newer(p.Encode(), `"schema": "1.0"`, `"schema": "3.0"`),

@@ -25,7 +25,7 @@ func KeyID(pub ed25519.PublicKey) string { return string(contract.Sum(pub)) }
 // It includes the type and both lengths, so that nobody can read signed bytes as
 // something else.
 func PAE(payloadType string, payload []byte) []byte {
-	return fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(payloadType), payloadType, len(payload), payload)
+	return append(fmt.Appendf(nil, "DSSEv1 %d %s %d ", len(payloadType), payloadType, len(payload)), payload...)
 }
 
 // Sign puts a payload of ladder l into an envelope, with a signature by each key.
