@@ -139,7 +139,6 @@ func (o *Operator) listen(ctx context.Context, under string) (answers []*answer,
 			stop(err)
 		}
 	})
-	all.Go(func() { o.Home.recall(under) }) // takes as long as to check the list of boxes
 	listed, err := o.accepted(ctx)
 	h = hearing{Operator: o, listed: listed.Boxes, before: o.Home.recall(under)}
 	if err == nil {

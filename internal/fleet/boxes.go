@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"sluice/internal/contract"
 	"sluice/internal/durable"
@@ -86,15 +87,19 @@ func (o *Operator) lists(ctx context.Context) (own contract.Boxes, theirs roster
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return own, theirs, err
 		}
-		if b, err := o.Trust.Boxes(data); err == nil { // otherwise a key that signed it was removed
+	}
+	var checking sync.WaitGroup // while the store answers
+	checking.Go(func() {
+		if b, err := o.Trust.Boxes(data); err == nil { // otherwise there is none, or a key that signed it was removed
 			own = b
 		}
-	}
+	})
 	unless, last := "", o.Home.recall(o.under()).Listed
 	if last.What == contract.Sum(data) {
 		unless = last.ETag
 	}
 	object, err := o.Store.Get(ctx, contract.BoxesKey, contract.MaxBoxes, unless)
+	checking.Wait()
 	if errors.Is(err, store.ErrNotModified) {
 		object.Data, err = data, nil
 	}

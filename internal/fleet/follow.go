@@ -216,11 +216,12 @@ func tallyOf(rows []Row, p contract.Pointer, rolls Parts) (n Tally) {
 			rolling[r.Label] = append(rolling[r.Label], r)
 		}
 	}
+	n.Rows = roomFor(rows, p.Target())
 	for _, r := range rows {
 		if r.Component == "" {
 			n.Lost++
 		}
-		if r.Component != string(p.Component) || r.Channel != string(p.Channel) {
+		if !r.of(p.Target()) {
 			continue
 		}
 		worst := r.end(string(p.Payload.Current.Version))

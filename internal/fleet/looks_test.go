@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/gob"
+	"crypto/sha256"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -429,13 +429,20 @@ func TestHeartbeatsAreRememberedWhole(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var kept bytes.Buffer
-		var again contract.Heartbeat
-		if err := gob.NewEncoder(&kept).Encode(h); err != nil {
+		all, older := looks{Boxes: map[contract.Label]heard{}}, contract.Speaks{contract.PointerLadder: {contract.One}}
+		for i, speaks := range []contract.Speaks{older, older, older, older, h.Speaks, {}} { // in any order, two meet
+			h.Speaks = speaks
+			all.Boxes[contract.Label(fmt.Sprint(i))] = heard{Beat: said[contract.Heartbeat]{What: h}}
+		}
+		kept, err := all.encode(sha256.New())
+		if err != nil {
 			t.Fatal(err)
 		}
-		if err := gob.NewDecoder(&kept).Decode(&again); err != nil || !bytes.Equal(again.Encode(), h.Encode()) {
-			t.Errorf("%s: %v\n%s", file, err, again.Encode())
+		again, err := decodeLooks(kept[:len(kept)-sha256.Size])
+		for label, b := range all.Boxes {
+			if got := again.Boxes[label].Beat.What.Encode(); err != nil || !bytes.Equal(got, b.Beat.What.Encode()) {
+				t.Errorf("%s, box %s: %v\n%s", file, label, err, got)
+			}
 		}
 	}
 }

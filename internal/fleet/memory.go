@@ -6,9 +6,10 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/gob"
-	"errors"
 	"hash"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -141,17 +142,30 @@ func (h *Home) write(ctx context.Context, under string, all looks) {
 	_ = (&durable.Disk{Scratch: true}).WriteFile(h.path(looksFile), data, 0o600) // of a cut file, the seal is wrong
 }
 
+// A keptBox is a box in looksFile.
+type keptBox struct {
+	Label contract.Label
+	Heard heard
+	Ditto bool // it speaks what the one before it does
+}
+
 // encode returns looks as they are written, with their seal at the end. gob holds a whole value in memory, so each box
-// is one.
+// is one. Most boxes speak what the one before them does, and that would take half of the time: it is written once.
 func (l looks) encode(seal hash.Hash) ([]byte, error) {
 	data := bytes.NewBuffer(make([]byte, 0, (1+len(l.Boxes))*usualSize))
 	out := gob.NewEncoder(data)
 	err := out.Encode(l.Listed)
+	var last contract.Speaks
 	for label, b := range l.Boxes {
 		if err != nil {
 			break
 		}
-		err = errors.Join(out.Encode(label), out.Encode(b))
+		speaks := b.Beat.What.Speaks
+		k := keptBox{label, b, maps.EqualFunc(speaks, last, slices.Equal)}
+		if k.Ditto {
+			k.Heard.Beat.What.Speaks = nil
+		}
+		last, err = speaks, out.Encode(&k)
 	}
 	seal.Write(data.Bytes())
 	return seal.Sum(data.Bytes()), err
@@ -163,15 +177,18 @@ func decodeLooks(data []byte) (looks, error) {
 	if err := in.Decode(&l.Listed); err != nil {
 		return l, err
 	}
+	var last contract.Speaks
 	for {
-		var label contract.Label
-		var b heard
-		if err := in.Decode(&label); err == io.EOF {
+		var k keptBox
+		if err := in.Decode(&k); err == io.EOF {
 			return l, nil
-		} else if err := errors.Join(err, in.Decode(&b)); err != nil {
+		} else if err != nil {
 			return l, err
 		}
-		l.Boxes[label] = b
+		if k.Ditto {
+			k.Heard.Beat.What.Speaks = last
+		}
+		last, l.Boxes[k.Label] = k.Heard.Beat.What.Speaks, k.Heard
 	}
 }
 

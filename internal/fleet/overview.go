@@ -42,13 +42,14 @@ func (r Row) Matter() Matter {
 
 // ByMatter sorts rows: first those that need a person.
 func ByMatter(rows []Row) []Row {
+	var places [Well + 1][]int
+	for i := range rows {
+		m := rows[i].Matter()
+		places[m] = append(places[m], i)
+	}
 	sorted := make([]Row, 0, len(rows))
-	for m := Needy; m <= Well; m++ {
-		for _, r := range rows {
-			if r.Matter() == m {
-				sorted = append(sorted, r)
-			}
-		}
+	for _, i := range slices.Concat(places[:]...) {
+		sorted = append(sorted, rows[i])
 	}
 	return sorted
 }

@@ -63,16 +63,9 @@ func (o *Operator) propose(ctx context.Context, shown Shown, to contract.Release
 	step, _ := next.Needs()
 	p := Proposal{Target: shown.Target(), From: shown.Payload.Current.Version, To: to.Version,
 		Followed: o.followed(ctx, shown.Component, rows)}
-	follows := func(r Row) bool { return r.Component == string(p.Component) && r.Channel == string(p.Channel) }
-	n := 0
+	p.Reaches = roomFor(rows, p.Target)
 	for _, r := range rows {
-		if follows(r) {
-			n++
-		}
-	}
-	p.Reaches = make([]Row, 0, n) // rows are large
-	for _, r := range rows {
-		if !follows(r) {
+		if !r.of(p.Target) {
 			continue
 		}
 		_, there := to.For(contract.Platform(r.Platform))

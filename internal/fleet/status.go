@@ -89,6 +89,23 @@ type Row struct {
 	untried    bool             // it has not tried yet the values that are promoted for it
 }
 
+// of reports whether a row is that of a component on a channel.
+func (r *Row) of(t contract.Target) bool {
+	return r.Component == string(t.Component) && r.Channel == string(t.Channel)
+}
+
+// roomFor returns an empty slice that can take the rows of a target. Rows are large: a slice of them that grows by
+// itself takes five times the memory.
+func roomFor(rows []Row, t contract.Target) []Row {
+	n := 0
+	for i := range rows {
+		if rows[i].of(t) {
+			n++
+		}
+	}
+	return make([]Row, 0, n)
+}
+
 // otherKind reports whether an accepted box follows another channel of component box than it did then.
 func (r Row) otherKind() bool {
 	return r.Component == layout.Box && !r.New && string(r.kind) != r.Channel

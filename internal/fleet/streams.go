@@ -92,28 +92,36 @@ func (o *Operator) Unfollowed(ctx context.Context, followed []Stream) (out []Str
 // versions counts what boxes run, and ran.
 func versions(rows []Row, release string, now time.Time, span time.Duration) []Version {
 	found := map[string]*Version{}
-	count := func(name string, moment int) {
+	var times [moments]time.Time
+	for at := range times {
+		times[at] = now.Add(-span * time.Duration(moments-1-at) / (moments - 1))
+	}
+	count := func(name string, from, until int) { // a box ran it at these moments
+		if from == until {
+			return
+		}
 		v := found[name]
 		if v == nil {
 			v = &Version{Name: name, Past: make([]int, moments)}
 			found[name] = v
 		}
-		v.Past[moment]++
-		if moment == moments-1 {
-			v.Boxes++
+		for at := from; at < until; at++ {
+			v.Past[at]++
 		}
+		v.Boxes = v.Past[moments-1]
 	}
 	for _, r := range rows {
-		count(r.Running, moments-1)
-		at, told := moments-2, false
+		until, told := moments-1, false
+		count(r.Running, until, moments)
 		for _, e := range r.endings { // the newest is first
-			for ; took(e) && at >= 0 && !e.At.After(now.Add(-span*time.Duration(moments-1-at)/(moments-1))); at-- {
-				count(string(e.Version), at)
+			if took(e) {
+				from, _ := slices.BinarySearchFunc(times[:until], e.At.Time, time.Time.Compare)
+				count(string(e.Version), from, until)
+				until, told = from, true
 			}
-			told = told || took(e)
 		}
-		for ; at >= 0 && !told && r.Running != ""; at-- { // it came with its box
-			count(r.Running, at)
+		if !told && r.Running != "" { // it came with its box
+			count(r.Running, 0, until)
 		}
 	}
 	out := []Version{}
