@@ -29,8 +29,10 @@ const far = 20 * time.Millisecond
 // looks measures how long an operator waits for the state of a fleet whose bucket is far away.
 func looks(ctx context.Context, b bench, t *table) error {
 	t.title = fmt.Sprintf("Looking at a fleet whose bucket is %s away: ms, and how many of them a processor works", far)
-	t.head = []string{"", "status, first", "again", "update, first", "again", "why BOX"}
-	for _, boxes := range []int{10, 1_000, 10_000} {
+	t.head = []string{"", "status, first", "again", "update, first", "again", "why BOX", "MiB"}
+	t.note = "Each box has three components. The bucket is a stand-in without TLS, which runs on the same processors.\n" +
+		"MiB are the most memory that one of the commands had."
+	for _, boxes := range []int{10, 1_000, 10_000, 100_000} {
 		if err := look(ctx, b, t, boxes); err != nil {
 			return err
 		}
@@ -61,8 +63,11 @@ func look(ctx context.Context, how bench, t *table, boxes int) (err error) {
 	// The bucket is to take as little time as it can from who asks it: a real one has processors of its own.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	memory, kilobytes := filepath.Join(dir, "memory"), 0
 	run := func(args ...string) (cost, error) {
-		c := exec.CommandContext(ctx, filepath.Join(how.bin, "sluice"), args...)
+		// Linux counts the memory of what started a program, too: time is small.
+		c := exec.CommandContext(ctx, "time", append([]string{"-o", memory, "-f", "most: %M",
+			filepath.Join(how.bin, "sluice")}, args...)...)
 		var said bytes.Buffer
 		c.Stderr = &said
 		began := time.Now()
@@ -75,7 +80,8 @@ func look(ctx context.Context, how bench, t *table, boxes int) (err error) {
 	if err != nil || len(bundles) != 1 {
 		return fmt.Errorf("%d bundles in %q, want one: %w", len(bundles), how.bin, err)
 	}
-	status, update := []string{"status"}, []string{"update", "-file", bundles[0], "-plan"} // which ends after its question
+	status := []string{"status", "-check"}                     // which fails unless all boxes were heard
+	update := []string{"update", "-file", bundles[0], "-plan"} // which ends after its question
 	commands := []struct {
 		first bool // nothing is known of an earlier look
 		args  []string
@@ -92,14 +98,14 @@ func look(ctx context.Context, how bench, t *table, boxes int) (err error) {
 			if err != nil {
 				return err
 			}
-			took[i] = append(took[i], one)
+			took[i], kilobytes = append(took[i], one), max(kilobytes, number(memory, "most:"))
 		}
 	}
 	row := []any{fmt.Sprintf("%d boxes", boxes)}
 	for _, c := range took {
 		row = append(row, c)
 	}
-	t.add(row...)
+	t.add(append(row, kilobytes>>10)...)
 	return nil
 }
 
@@ -144,25 +150,25 @@ func populate(ctx context.Context, b *bucket.Bucket, home, url string, boxes int
 	if err != nil {
 		return err
 	}
-	shown, err := o.Look(ctx, contract.Target{Component: "edge", Channel: "stable"})
-	if err != nil {
-		return err
-	}
+	now, runs := contract.At(time.Now()), map[contract.Component]contract.ComponentStatus{}
 	release := contract.Release{Version: "1.0", Artifacts: map[contract.Platform]contract.Artifact{}, Source: "file",
-		ReleasedAt: contract.At(time.Now())}
-	if shown, err = o.Promote(ctx, shown, fleet.Promotion{Release: release}); err != nil {
-		return err
+		ReleasedAt: now}
+	for _, c := range []contract.Component{"edge", "sluice", "box"} {
+		shown, err := o.Look(ctx, contract.Target{Component: c, Channel: "stable"})
+		if err != nil {
+			return err
+		}
+		if shown, err = o.Promote(ctx, shown, fleet.Promotion{Release: release}); err != nil {
+			return err
+		}
+		runs[c] = contract.ComponentStatus{Channel: "stable", Running: "1.0", Target: "1.0",
+			Result: &contract.Result{Schema: contract.One, Tuple: shown.Tuple(), Outcome: outcome.Applied, At: now,
+				Config: contract.Sum(nil)}}
 	}
-	accepted, now := map[contract.Label]contract.AcceptedBox{}, contract.At(time.Now())
+	accepted := map[contract.Label]contract.AcceptedBox{}
 	for i := range boxes {
 		beat := contract.Heartbeat{Schema: contract.One, Deployment: o.Trust.Document.Deployment, Label: label(i),
-			Platform: "linux-amd64", At: now, Speaks: contract.Spoken,
-			Components: map[contract.Component]contract.ComponentStatus{}}
-		for _, c := range []contract.Component{"edge", "sluice", "box"} {
-			beat.Components[c] = contract.ComponentStatus{Channel: "stable", Running: "1.0", Target: "1.0",
-				Result: &contract.Result{Schema: contract.One, Tuple: shown.Tuple(), Outcome: outcome.Applied, At: now,
-					Config: contract.Sum(nil)}}
-		}
+			Platform: "linux-amd64", At: now, Speaks: contract.Spoken, Components: runs}
 		for key, data := range signed.Report(h.Deployment.Enrolment, beat) {
 			b.Put(key, data, now.Time)
 		}
