@@ -91,13 +91,24 @@ func TestHostilePair(t *testing.T) {
 
 // Whatever the two files are, the delta makes one of the other. If it is damaged, it makes no third one.
 func TestAnyFiles(t *testing.T) {
-	program := this(t)
+	program, whole := this(t), [][]byte{hello(t, runtime.GOARCH, ") }\n")}
+	if !testing.Short() {
+		whole = append(whole, hello(t, map[string]string{"amd64": "arm64", "arm64": "amd64"}[runtime.GOARCH], ") }\n"))
+	}
+	c, err := os.ReadFile("/bin/ls")
+	if err != nil {
+		t.Fatal(err)
+	}
 	rapid.Check(t, func(t *rapid.T) {
 		from := rapid.IntRange(0, len(program)-1).Draw(t, "from")
 		old := program[from:min(len(program), from+rapid.IntRange(0, 1<<16).Draw(t, "length"))]
-		if rapid.Bool().Draw(t, "a program") {
-			old = program[:min(len(program), 1<<20)]
+		switch kind := rapid.IntRange(0, 15).Draw(t, "kind"); {
+		case kind == 9: // seldom: they are large
+			old = whole[from%len(whole)]
+		case kind%2 == 1:
+			old = c
 		}
+		stays := read(old) != nil // a program: its sections must stay where they are, or no reference is looked at
 		new := bytes.Clone(old)
 		random := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
 		for range rapid.IntRange(0, 40).Draw(t, "edits") {
@@ -107,7 +118,11 @@ func TestAnyFiles(t *testing.T) {
 			for i := range fresh {
 				fresh[i] = byte(random.Uint32())
 			}
-			new = append(append(bytes.Clone(new[:at]), fresh...), new[end:]...)
+			if stays { // some KiB move, and what follows them does not
+				copy(new[at:], append(fresh, new[end:min(len(new), end+4<<10)]...))
+			} else {
+				new = slices.Concat(new[:at], fresh, new[end:])
+			}
 		}
 		delta, err := Make(old, new)
 		if err != nil {
