@@ -160,7 +160,7 @@ func TestBoxesTakeWhatBundleTakes(t *testing.T) {
 		defer in.Close()
 		build := contract.Build{Tuple: tuple, ManifestSHA256: info.ManifestSHA256}
 		quiet := func(string, ...any) {}
-		if _, err := stage.Copy(&durable.Disk{}, in, "tree", 0, build, b.state.Set("1"), quiet,
+		if _, err := stage.Copy(&durable.Disk{}, in, "tree", 0, build, b.state.Set("1"), t.TempDir(), quiet,
 			func(contract.Manifest) error { return nil }); err != nil {
 			rt.Fatalf("stage: %v", err)
 		}

@@ -211,6 +211,20 @@ func (t *Temp) Write(p []byte) (int, error) {
 	return t.file.Write(p)
 }
 
+// Clone gives the file the content of another one. Both share their blocks until one is written to, as
+// ioctl_ficlone(2) says. If the filesystem can't do that, the error is errors.ErrUnsupported.
+func (t *Temp) Clone(path string) error {
+	if err := t.disk.hit("write", t.path); err != nil {
+		return err
+	}
+	from, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_NOCTTY, 0) // it may be a FIFO
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	return unix.IoctlFileClone(int(t.file.Fd()), int(from.Fd()))
+}
+
 // Chmod changes the mode that the file will have. stage uses it after it has
 // checked the digest, so that nothing unproven is ever executable.
 func (t *Temp) Chmod(mode fs.FileMode) error { return t.file.Chmod(mode) }

@@ -244,7 +244,8 @@ func (s *Stager) makeSet(data *intake.Folder, b contract.Build, admit func(contr
 	}
 	var m contract.Manifest
 	err = disk.Batch(func(disk *durable.Disk) (err error) {
-		m, err = Copy(disk, data, filepath.Join(string(b.Version), layout.TreeName), uid, b, partial, s.Status, admit)
+		m, err = Copy(disk, data, filepath.Join(string(b.Version), layout.TreeName), uid, b, partial,
+			s.State.Path(layout.Good), s.Status, admit)
 		if err == nil && !s.DryRun { // before the flush, which would write it to the disk for nothing
 			_ = data.Remove(string(b.Version)) // whoever owns it can be in the way, and of the set all is there
 		}
@@ -284,8 +285,8 @@ func (s *Stager) makeSet(data *intake.Folder, b contract.Build, admit func(contr
 
 // Copy copies the tree that stands at rel below a folder, whose files belong
 // to uid, to partial: if the manifest is admitted, each file that it lists, and last the manifest. Every
-// digest is taken of the copy.
-func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contract.Build, partial string,
+// digest is taken of the copy. Files that the set in good has, too, share their blocks with it if they can.
+func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contract.Build, partial, good string,
 	status func(string, ...any), admit func(contract.Manifest) error) (contract.Manifest, error) {
 	raw, err := from.Read(filepath.Join(rel, contract.ManifestName), uid, contract.MaxManifest)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -324,7 +325,7 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 	if err := errors.Join(disk.RemoveTree(partial), disk.Mkdir(partial, 0o755)); err != nil {
 		return m, onDisk(err)
 	}
-	done, size := int64(0), m.Size()
+	done, size, had := int64(0), m.Size(), stockOf(good)
 	// Each folder is opened once: a walk from the top for each file takes longer than copying a small one.
 	var in *intake.Folder
 	inside := ""
@@ -337,8 +338,10 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 			}
 			inside = folder
 		}
-		if err := copyFile(disk, in, uid, f, filepath.Join(partial, filepath.FromSlash(f.Path))); err != nil {
-			return m, err
+		if to := filepath.Join(partial, filepath.FromSlash(f.Path)); !had.share(disk, f, to) {
+			if err := copyFile(disk, in, uid, f, to); err != nil {
+				return m, err
+			}
 		}
 		done += f.Size
 		status("%s %s: staging, %d of %d bytes", m.Component, m.Version, done, size)
@@ -363,18 +366,27 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 	return m, nil
 }
 
-// copyFile copies one file out of its folder while it is hashed. The copy has its mode only once it is proven.
+// copyFile copies one file out of its folder while it is hashed.
 func copyFile(disk *durable.Disk, from *intake.Folder, uid int, f contract.File, to string) error {
 	in, err := from.Open(path.Base(f.Path), uid, f.Size)
 	if err != nil {
 		return outcome.Defer(outcome.DigestMismatch, "%w", err)
 	}
 	defer in.Close()
+	return makeFile(disk, f, to, func(temp *durable.Temp) (contract.Digest, int64, error) {
+		return contract.CopySum(temp, io.LimitReader(in, f.Size+1))
+	})
+}
+
+// makeFile makes a file of a set. fill returns the digest and the size of what it has put in. The file has its mode
+// only once it is proven.
+func makeFile(disk *durable.Disk, f contract.File, to string,
+	fill func(*durable.Temp) (contract.Digest, int64, error)) error {
 	temp, err := disk.New(to, 0o600, 0o755)
 	if err != nil {
 		return onDisk(err)
 	}
-	digest, n, err := contract.CopySum(temp, io.LimitReader(in, f.Size+1))
+	digest, n, err := fill(temp)
 	if err != nil {
 		return onDisk(fmt.Errorf("copying %q: %w", f.Path, errors.Join(err, temp.Abandon())))
 	}
