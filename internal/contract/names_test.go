@@ -1,8 +1,10 @@
 package contract
 
 import (
+	"encoding/base64"
 	"fmt"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -57,5 +59,33 @@ func TestRoomForBoxes(t *testing.T) {
 	e.Payload = Boxes{One, deployment, at, BoxesPayload{One, boxes, nil}}.Encode()
 	if size := len(e.Encode()) * (promised / tried); size > MaxBoxes {
 		t.Errorf("%d boxes take %d bytes", promised, size)
+	}
+}
+
+// Whoever writes to the store can make the list of boxes long, but not cost many times its size.
+func TestLongEnvelopesThatNobodySigned(t *testing.T) {
+	const many = 200_000
+	object := []byte("{")
+	for i := range many {
+		object = fmt.Appendf(object, `"%x":0,`, i)
+	}
+	object = append(object, `"":0}`...)
+	const sig = `{"keyid":"","sig":""}`
+	for name, text := range map[string]string{
+		"members":        string(object),
+		"a wrong type":   `{"payloadType":"","signatures":[],"payload":` + string(object) + `}`,
+		"signatures":     `{"payloadType":"","payload":"","signatures":[` + strings.Repeat(sig+",", many) + sig + `]}`,
+		"in the payload": `{"payload":"` + base64.StdEncoding.EncodeToString(object) + `"}`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			var before, after runtime.MemStats
+			data := []byte(text)
+			runtime.ReadMemStats(&before)
+			_, err := Spoken.DecodeEnvelopeUpTo(MaxBoxes, data)
+			runtime.ReadMemStats(&after)
+			if took := after.TotalAlloc - before.TotalAlloc; err == nil || took > 4*uint64(len(data)) {
+				t.Errorf("%d bytes take %d: %v", len(data), took, err)
+			}
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"path"
@@ -56,9 +57,14 @@ func (s Speaks) DecodeEnvelopeUpTo(limit int, data []byte) (Envelope, error) {
 	if len(data) > limit {
 		return e, fmt.Errorf("reading an envelope: it is over %d bytes", limit)
 	}
+	// Nobody has signed it yet, and only its payload may be long. Millions of short strings would take ten times their
+	// size in memory. For the same reason, only the beginning of the payload is probed.
+	if bytes.Count(data, []byte(`"`)) > MaxEnvelope {
+		return e, errors.New("reading an envelope: it has too many members")
+	}
 	if _, err := strictDecode(data, &e); err != nil {
 		if payload, perr := payloadOf(data); perr == nil {
-			if found, ok := probe(payload, "envelope"); ok {
+			if found, ok := probe(payload[:min(len(payload), MaxEnvelope)], "envelope"); ok {
 				if err := s.Check(EnvelopeLadder, found); err != nil {
 					return e, err
 				}
