@@ -29,7 +29,8 @@ func history() *ffcli.Command {
 	return &ffcli.Command{Name: "history", ShortHelp: "show who promoted what, and what came of it",
 		ShortUsage: "sluice history [COMPONENT] [-channel NAME] [-box LABEL] [-json]", FlagSet: a.set,
 		LongHelp: "The newest stands last. What was rolled back stays in the list. Each channel keeps its last 50 " +
-			"changes, and a box tells how its last ten promotes of each component ended.",
+			"changes, and a box tells how its last ten promotes of each component ended. DOWNLOAD is what a box " +
+			"has downloaded for it: of several, the median.",
 		Exec: func(ctx context.Context, args []string) error {
 			c, err := component(args)
 			if err != nil {
@@ -81,7 +82,7 @@ func timeline(page *screen.Page, t screen.Table) {
 // changesTable shows changes. setups has what those of component box have changed.
 func changesTable(changes []fleet.Change, setups map[int][]string, now time.Time) screen.Table {
 	t := screen.Table{Most: noteLines, Columns: []screen.Column{{Title: "WHEN"}, {Title: "COMPONENT"}, {Title: "CHANNEL"},
-		{Title: "RELEASE"}, {Title: "BY", Gives: true}, {Title: "BOXES", Toned: true}}}
+		{Title: "RELEASE"}, {Title: "BY", Gives: true}, {Title: "BOXES", Toned: true}, download}}
 	for i, c := range changes {
 		release := versions(cmp.Or(c.From, c.To), c.To)
 		if len(setups[i]) > 0 { // its version says nothing to anybody
@@ -98,7 +99,7 @@ func changesTable(changes []fleet.Change, setups map[int][]string, now time.Time
 		if c.Failed > 0 {
 			row.Tone, boxes = screen.Bad, append(boxes, fmt.Sprintf("%d failed", c.Failed))
 		}
-		row.Cells = append(row.Cells, strings.Join(boxes, ", "))
+		row.Cells = append(row.Cells, strings.Join(boxes, ", "), downloaded(c.Downloaded))
 		row.Notes = slices.Clone(setups[i])
 		if c.Why != "" {
 			row.Notes = append(row.Notes, c.Why)
@@ -114,10 +115,10 @@ var endingTones = map[outcome.Outcome]screen.Tone{outcome.Applied: screen.Good, 
 
 func endingsTable(endings []fleet.BoxChange, now time.Time) screen.Table {
 	t := screen.Table{Most: noteLines, Columns: []screen.Column{{Title: "WHEN"}, {Title: "COMPONENT"}, {Title: "CHANNEL"},
-		{Title: "VERSION", Gives: true}, {Title: "ENDED", Toned: true}}}
+		{Title: "VERSION", Gives: true}, {Title: "ENDED", Toned: true}, download}}
 	for _, e := range endings {
 		row := screen.Row{Tone: endingTones[e.Outcome], Cells: []string{screen.When(e.At.Time, now), string(e.Component),
-			string(e.Channel), string(e.Version), string(e.Outcome)}}
+			string(e.Channel), string(e.Version), string(e.Outcome), downloaded(e.Downloaded)}}
 		if e.Reason != "" {
 			row.Notes = []string{e.Reason}
 		}

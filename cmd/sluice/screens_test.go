@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -160,8 +161,9 @@ var screens = map[string]func(p *screen.Page){
 	},
 	"why": func(p *screen.Page) {
 		rows := fleetOf(2, oneFailed)[3:]
-		rows[0].Downloaded = 84 << 10
-		explain(p, rows, endings, moment)
+		story := slices.Clone(endings)
+		story[len(story)-1].Downloaded = 84 << 10
+		explain(p, rows, story, moment)
 	},
 	"question-update": func(p *screen.Page) {
 		says := []fleet.Proposal{proposal()}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
@@ -250,15 +249,5 @@ func explain(p *screen.Page, rows []fleet.Row, story []fleet.BoxChange, now time
 		p.Line(screen.Plain, "")
 		p.Heading("What it did last")
 		timeline(p, endingsTable(story[max(0, len(story)-maxStory):], now))
-	}
-	var got []string
-	for _, r := range rows {
-		if r.Downloaded > 0 {
-			got = append(got, r.Component+" "+humanize.IBytes(uint64(r.Downloaded)))
-		}
-	}
-	if len(got) > 0 {
-		p.Line(screen.Plain, "")
-		p.Line(screen.Plain, "Downloaded for its last releases: %s", strings.Join(got, ", "))
 	}
 }

@@ -18,22 +18,35 @@ import (
 var tones = map[fleet.Matter]screen.Tone{fleet.Needy: screen.Bad, fleet.Moving: screen.Busy, fleet.Coming: screen.Busy,
 	fleet.Well: screen.Good}
 
+// download is the column for what a box has downloaded for a promote.
+var download = screen.Column{Title: "DOWNLOAD"}
+
+// downloaded is a cell of that column.
+func downloaded(bytes int64) string {
+	if bytes <= 0 {
+		return ""
+	}
+	return humanize.IBytes(uint64(bytes))
+}
+
 // boxTable shows what boxes run. Each group of rows is one row, if there are too many to name them.
 func boxTable(groups [][]fleet.Row, now time.Time) screen.Table {
 	t := screen.Table{Most: noteLines, Columns: []screen.Column{{Title: "BOX", Gives: true},
 		{Title: "COMPONENT", Gives: true}, {Title: "CHANNEL", Gives: true}, {Title: "VERSION", Gives: true},
-		{Title: "STATE", Toned: true}, {Title: "SEEN"}}}
+		{Title: "STATE", Toned: true}, {Title: "SEEN"}, download}}
 	channels := map[string]bool{}
 	for _, rows := range groups {
 		together := len(rows) > maxNamed
 		for _, r := range rows {
 			channels[r.Channel] = true
 			row := screen.Row{Tone: tones[r.Matter()], Cells: []string{boxName(r), r.Component, r.Channel,
-				versions(r.Running, r.Target), string(r.State), r.Seen(now)}, Link: screen.Ask("why", r.Label)}
+				versions(r.Running, r.Target), string(r.State), r.Seen(now), downloaded(r.Downloaded)},
+				Link: screen.Ask("why", r.Label)}
 			if note := r.Note(); note != "" {
 				row.Notes = []string{note}
 			}
 			if together {
+				row.Cells[6] = ""
 				row.Cells[0], row.Cells[5], row.Notes = fmt.Sprint(len(rows), " boxes"), "", append(row.Notes, names(rows))
 				row.Link = screen.Ask("status", slices.DeleteFunc([]string{r.Component, r.Channel, r.Running, string(r.State),
 					r.Code()}, func(word string) bool { return word == "" })...)

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/go-json-experiment/json"
-
 	"github.com/go-json-experiment/json/jsontext"
 
 	"sluice/internal/outcome"
@@ -92,7 +91,7 @@ func sampleHeartbeat() Heartbeat {
 	return Heartbeat{One, deployment, "box-1", "shop", "linux-amd64", at, "3b1f", "",
 		Speaks{EnvelopeLadder: {{1, 0}}, PointerLadder: {{1, 2}, {2, 0}}}, map[Component]ComponentStatus{
 			"edge": {Channel: "stable", Running: "1.0.0", Target: "1.0.0", Downloaded: 5,
-				Result:  &Result{One, tuple, outcome.Applied, "", 1, digest, at, 5, 20, "", nil, nil},
+				Result:  &Result{One, tuple, outcome.Applied, "", 1, digest, at, 5, 20, "", nil, nil, 0},
 				Journal: &JournalBrief{Phase: "gating", Node: "gate"},
 				Front: &Verdict{One, "1.0.0", at, "bootstrap/edge/1.0.0/x", digest,
 					"good", "", []string{}, 1}}}}
@@ -100,7 +99,7 @@ func sampleHeartbeat() Heartbeat {
 
 func sampleEndings() Result {
 	return Result{One, tuple, outcome.Applied, "", 1, digest, at, 5, 20, "", nil, []Ended{
-		{Tuple{"stable", "0.9.0", at}, outcome.RolledBack, "gate: it did not come up", at}}}
+		{Tuple{"stable", "0.9.0", at}, outcome.RolledBack, "gate: it did not come up", at, 0}}, 0}
 }
 
 // Every document of every minor that was ever written is read for ever.
@@ -134,7 +133,14 @@ func TestGolden(t *testing.T) {
 			decode: func(b []byte) (any, error) { return Spoken.DecodeDeployment(b) }},
 		"verdict-1.0": record(Verdict{One, "1.0.0", at, "bootstrap/edge/1.0.0/x", digest, "bad", "digest-mismatch: x",
 			[]string{"w"}, 1}),
-		"pending-1.0": record(Pending{One, tuple, 5, true, 1, 7}),
+		"pending-1.0":   record(Pending{One, tuple, 5, true, 1, 7}),
+		"downloads-1.0": record(Downloads{One, []Download{{tuple, 7}}}),
+		"heartbeat-downloaded-1.0": {encode: func() []byte {
+			h, r := sampleHeartbeat(), sampleEndings()
+			r.Downloaded, r.Before[0].Downloaded = 5, 7
+			*h.Components["edge"].Result = r
+			return h.Encode()
+		}, decode: func(b []byte) (any, error) { return Spoken.DecodeHeartbeat(b) }},
 		"contact-1.0": record(Contact{One, at, "store: x", map[Component]string{"edge": "spread"}}),
 		"manifest-1.0": {encode: sampleManifest().Encode, decode: func(b []byte) (any, error) {
 			return Spoken.DecodeManifest(b)
@@ -186,7 +192,7 @@ func TestGolden(t *testing.T) {
 			Text:  "bin/edge has other bytes"}}}),
 		"trial-1.0": record(Trial{One, "2.0.0", "1.0.0", at, 600, false}),
 		"result-1.0": record(Result{One, tuple, outcome.RolledBack, "gate: it did not come up", 1, digest, at, 5, -1, "",
-			nil, nil}),
+			nil, nil, 0}),
 		"result-before-1.0": record(sampleEndings()),
 		"heartbeat-before-1.0": {encode: func() []byte {
 			h, r := sampleHeartbeat(), sampleEndings()
@@ -199,7 +205,8 @@ func TestGolden(t *testing.T) {
 		}},
 		"applied-values-1.0": record(Applied{One, Build{tuple, digest, digest}, at, nil}),
 		"result-values-1.0": record(Result{One, tuple, outcome.Applied, "", 1, digest, at, 5, -1, digest,
-			&Result{One, tuple, outcome.RolledBack, "gate: it did not come up", 1, digest, at, 5, -1, digest, nil, nil}, nil}),
+			&Result{One, tuple, outcome.RolledBack, "gate: it did not come up", 1, digest, at, 5, -1, digest, nil, nil, 0},
+			nil, 0}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join("testdata", "golden", name+".json")

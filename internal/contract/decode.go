@@ -314,7 +314,7 @@ func find(data []byte, names ...string) (jsontext.Value, bool) {
 // encode writes a document. The same document always becomes the same bytes.
 func encode(v any) []byte { return marshal(v, jsontext.WithIndent("  ")) }
 
-// dense is encode without white space, for what grows with the fleet. Inside an envelope nobody sees it.
+// dense is encode without white space, for what grows with the fleet. People see it only as base64.
 func dense(v any) []byte { return marshal(v, jsontext.Multiline(false)) }
 
 func marshal(v any, spacing json.Options) []byte {

@@ -67,7 +67,7 @@ func FuzzManifest(f *testing.F) {
 
 func FuzzRecords(f *testing.F) {
 	seed(f, "applied", "drift", "journal", "result", "seen", "staged", "trial", "versions", "verdict", "pending",
-		"contact")
+		"contact", "downloads")
 	f.Fuzz(func(t *testing.T, data []byte) {
 		record(Seen{}).fuzz(t, data)
 		record(Applied{}).fuzz(t, data)
@@ -80,6 +80,7 @@ func FuzzRecords(f *testing.F) {
 		record(Verdict{}).fuzz(t, data)
 		record(Pending{}).fuzz(t, data)
 		record(Contact{}).fuzz(t, data)
+		record(Downloads{}).fuzz(t, data)
 		_ = Spoken.CheckRecord(data)
 	})
 }

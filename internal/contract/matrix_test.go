@@ -27,6 +27,7 @@ var readers = map[string]func(Speaks, []byte) error{
 	"versions": readRecord[Versions],
 	"journal":  readRecord[Journal], "drift": readRecord[Drift], "trial": readRecord[Trial], "result": readRecord[Result],
 	"verdict": readRecord[Verdict], "pending": readRecord[Pending], "contact": readRecord[Contact],
+	"downloads": readRecord[Downloads],
 }
 
 func readRecord[T Record](s Speaks, b []byte) error {
@@ -125,7 +126,8 @@ func TestEveryMinorIsKept(t *testing.T) {
 	}
 	for _, v := range []any{Pointer{}, Trust{}, Manifest{}, Hint{}, Heartbeat{}, Deployment{}, Envelope{}, Enrolment{},
 		Boxes{}, Seen{},
-		Applied{}, Staged{}, Versions{}, Journal{}, Drift{}, Trial{}, Result{}, Verdict{}, Pending{}, Contact{}} {
+		Applied{}, Staged{}, Versions{}, Journal{}, Drift{}, Trial{}, Result{}, Verdict{}, Pending{}, Contact{},
+		Downloads{}} {
 		walk(reflect.TypeOf(v))
 	}
 	if !known[reflect.TypeFor[Delta]()] {

@@ -73,7 +73,7 @@ const (
 	base32Digits
 )
 
-// classes has those that each byte is in.
+// classes says for each byte which classes it belongs to.
 var classes = func() (of [256]class) {
 	const letters = "abcdefghijklmnopqrstuvwxyz"
 	for c, members := range map[class]string{small: letters, large: strings.ToUpper(letters), digits: "0123456789",

@@ -279,19 +279,22 @@ type Result struct {
 	// Before has how earlier promotes ended here, newest first, so that a rollback hides nothing. It
 	// decides nothing.
 	Before []Ended `json:"before,omitzero"`
+	// Downloaded is in bytes; 0: none, or not known. Only a heartbeat has it: root does not know.
+	Downloaded int64 `json:"downloaded,omitzero"`
 }
 
 // An Ended is how a promote ended on a box.
 type Ended struct {
 	Tuple
-	Outcome outcome.Outcome `json:"outcome"`
-	Reason  string          `json:"reason"` // at most MaxEndedReason bytes
-	At      Time            `json:"at"`
+	Outcome    outcome.Outcome `json:"outcome"`
+	Reason     string          `json:"reason"` // at most MaxEndedReason bytes
+	At         Time            `json:"at"`
+	Downloaded int64           `json:"downloaded,omitzero"` // as in a Result
 }
 
 // Ended returns the result without its details.
 func (r Result) Ended() Ended {
-	return Ended{r.Tuple, r.Outcome, clipTo(MaxEndedReason, r.Reason), r.At}
+	return Ended{r.Tuple, r.Outcome, clipTo(MaxEndedReason, r.Reason), r.At, r.Downloaded}
 }
 
 // Endings returns how the last promotes ended, newest first.
@@ -416,6 +419,18 @@ type Pending struct {
 	Downloaded int64 `json:"downloaded"` // bytes
 }
 
+// Downloads is what fetch has downloaded for the last promotes. It decides nothing.
+type Downloads struct {
+	Schema   Step       `json:"schema"`
+	Promotes []Download `json:"promotes"` // newest first: one that is under way, and those of a Result
+}
+
+// A Download is what one promote has cost a box, with the tries that failed.
+type Download struct {
+	Tuple
+	Bytes int64 `json:"bytes"`
+}
+
 // A Contact is what fetch tells the box's owner about the store. It is lost at boot.
 type Contact struct {
 	Schema  Step                 `json:"schema"`
@@ -424,17 +439,18 @@ type Contact struct {
 	Waits   map[Component]string `json:"waits"`   // what each component waits for, as in the heartbeat
 }
 
-func (Seen) record()     {}
-func (Applied) record()  {}
-func (Staged) record()   {}
-func (Versions) record() {}
-func (Journal) record()  {}
-func (Result) record()   {}
-func (Drift) record()    {}
-func (Trial) record()    {}
-func (Verdict) record()  {}
-func (Pending) record()  {}
-func (Contact) record()  {}
+func (Seen) record()      {}
+func (Applied) record()   {}
+func (Staged) record()    {}
+func (Versions) record()  {}
+func (Journal) record()   {}
+func (Result) record()    {}
+func (Drift) record()     {}
+func (Trial) record()     {}
+func (Verdict) record()   {}
+func (Pending) record()   {}
+func (Downloads) record() {}
+func (Contact) record()   {}
 
 // DecodeRecord reads a record into v, a pointer to one.
 func (s Speaks) DecodeRecord(data []byte, v any) error {

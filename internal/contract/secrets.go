@@ -10,7 +10,7 @@ import (
 // Limits of secrets.
 const (
 	MaxSecret = 16 << 10 // bytes of a secret
-	// MaxSealed is in bytes: encrypted, a secret has about 100 more for each box that may read it.
+	// MaxSealed is in bytes: encrypted, a secret has about 133 more for each box that may read it.
 	MaxSealed = 4 << 20
 	// MaxSetupRelease is in bytes: a release of component box, with all its secrets.
 	MaxSetupRelease = 64 << 20

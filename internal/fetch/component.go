@@ -260,6 +260,7 @@ func (c *component) note(now time.Time) error {
 
 // ask hands the pointer to verify, and raises the marker last.
 func (c *component) ask(now time.Time) error {
+	c.noteDownload()
 	if err := c.clean(c.errand.Version); err != nil { // a step that is not of this chain would end verify's walk
 		return err
 	}
@@ -305,7 +306,7 @@ func (c *component) settle() error {
 // trust documents that are not of the chain, and whatever an attacker has left.
 func (c *component) clean(keep contract.Version) error {
 	names := []string{filepath.Base(string(layout.FetchedMark)), filepath.Base(string(layout.Pointer)),
-		filepath.Base(string(layout.Pending)), string(keep)}
+		filepath.Base(string(layout.Pending)), filepath.Base(string(layout.Downloads)), string(keep)}
 	own, _ := c.state.Trust()
 	for n := range c.news.steps {
 		if n > own.Number {

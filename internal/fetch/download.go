@@ -67,7 +67,7 @@ func (c *component) fetch(ctx context.Context, v contract.Version, a, whole cont
 		// all boxes took the bundle.
 		other = other || l.got == 0 && (tired || !errors.Is(l.err, store.ErrTransient))
 		if a.Key != whole.Key && l.err != nil && ctx.Err() == nil && other {
-			c.Log.Warn(reason(l.err), "component", c.state.Name)
+			c.Log.Warn(reason(l.err)+"; taking the whole bundle instead", "component", c.state.Name)
 			var more int64
 			more, l.err = c.download(ctx, v, whole, partSuffix)
 			l.got += more

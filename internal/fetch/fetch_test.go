@@ -284,7 +284,7 @@ func asksOnceAndTidiesUp(t *testing.T, left bool) {
 		}
 		entries, _ := os.ReadDir(b.state.Path(layout.Incoming))
 		for _, e := range entries {
-			if e.Name() != "mark" && e.Name() != "pointer.json" {
+			if e.Name() != "mark" && e.Name() != "pointer.json" && e.Name() != "downloads.json" {
 				t.Errorf("%s is left", e.Name())
 			}
 		}
@@ -1128,12 +1128,15 @@ func TestQuietStoresAreAskedSeldom(t *testing.T) {
 		if most := int(month / poll / 10); each > most {
 			t.Errorf("it is asked %d times, at most %d", each, most)
 		}
+		for n := b.store.got(contract.SerialKey); b.store.got(contract.SerialKey) == n; { // the worst moment
+			b.passes(time.Second)
+		}
 		began := time.Now()
 		p := b.promote("2", 0)
 		for !b.raised() {
 			b.passes(time.Second)
 		}
-		if late := time.Since(began); late > mostPoll+poll {
+		if late := time.Since(began); late > 30*time.Second {
 			t.Errorf("%s is noticed after %s", p.Payload.Current.Version, late)
 		}
 	})

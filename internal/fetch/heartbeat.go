@@ -285,6 +285,7 @@ func ComponentStatus(state record.State) contract.ComponentStatus {
 	}
 	if r := record.Optional[contract.Result](state, layout.Result); r != nil {
 		told := state.Told(*r)
+		addDownloads(state, &told)
 		s.Result = &told
 	}
 	s.Journal = state.Brief()

@@ -24,6 +24,9 @@ type Change struct {
 	Took      int                `json:"took"`   // boxes that run it since then, or did
 	Failed    int                `json:"failed"` // boxes that refused it, or put the old build back
 	Why       string             `json:"why"`    // what most of those say, "" if there are none
+	// Downloaded is what a box has downloaded for it, in bytes: the median of those that tell, so that one captured
+	// box can't choose it.
+	Downloaded int64 `json:"downloaded"`
 }
 
 // took reports whether a box has run what was promoted.
@@ -70,7 +73,7 @@ func tally(changes []Change, beats []beat) {
 		contract.Target
 		version, at string
 	}
-	index, why := map[promote]int{}, map[int]map[string]int{}
+	index, why, sizes := map[promote]int{}, map[int]map[string]int{}, map[int][]int64{}
 	for i, c := range changes {
 		index[promote{contract.Target{Component: c.Component, Channel: c.Channel}, c.To, c.At.String()}] = i
 	}
@@ -87,6 +90,9 @@ func tally(changes []Change, beats []beat) {
 					continue
 				}
 				told[i] = true
+				if e.Downloaded > 0 {
+					sizes[i] = append(sizes[i], e.Downloaded)
+				}
 				switch {
 				case took(e):
 					changes[i].Took++
@@ -99,6 +105,10 @@ func tally(changes []Change, beats []beat) {
 				}
 			}
 		}
+	}
+	for i, all := range sizes {
+		slices.Sort(all)
+		changes[i].Downloaded = all[len(all)/2]
 	}
 	for i, reasons := range why {
 		changes[i].Why = slices.MaxFunc(slices.Sorted(maps.Keys(reasons)), func(a, b string) int {

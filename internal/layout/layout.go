@@ -30,6 +30,7 @@ const (
 	Incoming     Place = "/data/sluice/{component}/incoming"
 	Pointer      Place = "/data/sluice/{component}/incoming/pointer.json"
 	Pending      Place = "/data/sluice/{component}/incoming/pending.json"
+	Downloads    Place = "/data/sluice/{component}/incoming/downloads.json"
 	PointerStep  Place = "/data/sluice/{component}/incoming/trust-{n}.json"
 	FetchedMark  Place = "/data/sluice/{component}/incoming/mark"
 	Fetched      Place = "/data/sluice/{component}/incoming/mark/fetched"
@@ -154,6 +155,7 @@ var Table = []Row{
 	{PointerStep, File, 0o640, UserFetch, UserVerify, "fetch", "verify",
 		"the trust documents between root's newest and the one that vouches for the pointer"},
 	{Pending, File, 0o640, UserFetch, UserVerify, "fetch", "fetch", "what fetch waits for and how long it has waited"},
+	{Downloads, File, 0o640, UserFetch, UserVerify, "fetch", "fetch", "what the last promotes have downloaded"},
 	{FetchedMark, Folder, 0o2770, UserFetch, UserVerify, "fetch", "verify",
 		"holds the marker, so that verify can remove it"},
 	{Fetched, Marker, 0, UserFetch, UserVerify, "fetch", "sluice-verify@.path", "something to verify"},

@@ -3,8 +3,11 @@ package hand
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/dustin/go-humanize"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -60,6 +63,7 @@ func TestDelta(t *testing.T) {
 	}
 
 	// The store has lost it.
+	short := a.Deltas[0].Size
 	a = big("3")
 	w.must(os.Remove(filepath.Join(strings.TrimPrefix(w.store.String(), "file://"), a.Deltas[0].Key)))
 	w.step("fetch once", 0, "")
@@ -73,6 +77,17 @@ func TestDelta(t *testing.T) {
 		t.Fatalf("it runs %s", w.running())
 	}
 
+	// Each run of fetch was a new process, and the operator still sees what each roll has downloaded.
+	w.step("fetch once", 0, "")
+	second, third := humanize.IBytes(uint64(short)), humanize.IBytes(uint64(a.Size))
+	for command, want := range map[string]string{"status edge": ` 3 .* ` + third,
+		"history edge": `1 → 2 .* ` + second + `\n.*2 → 3 .* ` + third,
+		"why box-1":    ` 2 +applied +` + second + `\n.* 3 +applied +` + third} {
+		if got := w.ok("sluice", strings.Fields(command)...); !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("sluice %s does not show %s:\n%s", command, want, got)
+		}
+	}
+
 	// The disk has changed what it is from.
 	big("4")
 	w.must(os.WriteFile(filepath.Join(w.state().Set("3"), "share/data"), []byte("damaged"), 0o644))
@@ -81,4 +96,19 @@ func TestDelta(t *testing.T) {
 	w.step("fetch once", 0, "")
 	w.step("verify", 0, "")
 	w.step("stage", 0, "")
+}
+
+func TestDeltaByHand(t *testing.T) {
+	w, dir := newWorld(t), t.TempDir()
+	old, new, delta, out := "/bin/true", "/bin/false", filepath.Join(dir, "delta"), filepath.Join(dir, "out")
+	w.ok("sluice", "delta", "make", old, new, "-o", delta)
+	w.ok("sluice", "delta", "apply", old, delta, "-o", out)
+	want, err := os.ReadFile(new)
+	w.must(err)
+	if got, err := os.ReadFile(out); string(got) != string(want) {
+		t.Errorf("it makes another file: %v", err)
+	}
+	if info := w.ok("sluice", "delta", "info", delta); !strings.Contains(info, "what is copied from where") {
+		t.Error(info)
+	}
 }
