@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -84,10 +85,10 @@ func whole(ctx context.Context, path string, mode fs.FileMode, write func(io.Wri
 	if err := nameable(path); err != nil {
 		return err
 	}
-	var disk durable.Disk
+	disk := durable.Disk{Shared: true} // another command may write the same file
 	temp, err := disk.Create(path, mode)
 	if err != nil {
-		return err
+		return fmt.Errorf("writing %q: %w", path, cmp.Or(errors.Unwrap(err), err)) // without the temporary name
 	}
 	if err := write(untilStopped{ctx, temp}); err != nil {
 		return errors.Join(err, temp.Abandon())
@@ -97,6 +98,9 @@ func whole(ctx context.Context, path string, mode fs.FileMode, write func(io.Wri
 
 // nameable returns an error if whole would not write a file of this name.
 func nameable(path string) error {
+	if path == "-" {
+		return outcome.Usage("this can't be written to standard output: give the name of a file")
+	}
 	if st, err := os.Lstat(path); err == nil && !st.Mode().IsRegular() {
 		return outcome.Usage("%q is a folder, a link or a device, and not a file to write: give another name", path)
 	}
@@ -129,6 +133,10 @@ func deltaApply() *ffcli.Command {
 		Exec: two(usage, out, func(ctx context.Context, old, delta string) error {
 			d, size, head, err := openDelta(delta)
 			if err != nil {
+				if first, _, _, err := openDelta(old); err == nil {
+					first.Close()
+					return outcome.Usage("%q is the delta, which comes second: %s", old, usage)
+				}
 				return err
 			}
 			defer d.Close()

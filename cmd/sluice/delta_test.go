@@ -28,3 +28,17 @@ func TestStopped(t *testing.T) {
 		t.Errorf("%v: the file has %q, and there are %v", err, got, files)
 	}
 }
+
+// Of two commands that write the same file, the one that ends last has written all of it.
+func TestTwoWriteOneFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "out")
+	err := whole(t.Context(), path, 0o644, func(w io.Writer) error {
+		if err := whole(t.Context(), path, 0o644, all([]byte("quick"))); err != nil {
+			return err
+		}
+		return all([]byte("slow"))(w)
+	})
+	if got, _ := os.ReadFile(path); err != nil || string(got) != "slow" {
+		t.Errorf("%v: the file has %q", err, got)
+	}
+}

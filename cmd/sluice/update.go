@@ -57,7 +57,7 @@ func update() *ffcli.Command {
 		"`URL` of the vendor's releases, with latest.txt, TAG/SHA256SUMS and its signature, TAG/ASSET below it")
 	set.StringVar(&u.vendor, "vendor-key", "", "`file` of the vendor's minisign public key")
 	u.rollFlags()
-	set.BoolVar(&u.urgent, "now", false, nowHelp)
+	set.BoolVar(&u.urgent, "now", false, nowHelp+". No deltas are made")
 	set.BoolVar(&u.replace, "replace", false,
 		"if no trusted key signed the channel's pointer, replace it by a new one without history")
 	return &ffcli.Command{Name: "update", ShortHelp: "promote a release",

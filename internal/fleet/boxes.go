@@ -126,7 +126,7 @@ func (o *Operator) lists(ctx context.Context) (own contract.Boxes, theirs roster
 	}
 	theirs.Boxes = list
 	if o.Home.Dir != "" && list.PromotedAt.After(own.PromotedAt.Time) {
-		err = o.Home.disk.WriteFile(o.Home.path(boxesFile), object.Data, 0o600)
+		err = unlocked.WriteFile(o.Home.path(boxesFile), object.Data, 0o600)
 	}
 	return own, theirs, err
 }
@@ -156,7 +156,7 @@ func (h *Home) forgotten(lists ...contract.Boxes) (map[contract.Digest]contract.
 	if h.Dir == "" || len(known) == before {
 		return known, nil
 	}
-	return known, h.disk.WriteFile(h.path(forgottenFile), all.Encode(), 0o600)
+	return known, unlocked.WriteFile(h.path(forgottenFile), all.Encode(), 0o600)
 }
 
 // New returns what boxes say about themselves that nobody has accepted yet as what they are: new ones,
@@ -342,8 +342,8 @@ func (h *Home) confirm(data []byte) error {
 	if h.Dir == "" {
 		return nil
 	}
-	return errors.Join(h.disk.WriteFile(h.path(boxesFile), data, 0o600),
-		h.disk.WriteFile(h.path(confirmedFile), data, 0o600))
+	return errors.Join(unlocked.WriteFile(h.path(boxesFile), data, 0o600),
+		unlocked.WriteFile(h.path(confirmedFile), data, 0o600))
 }
 
 // unconfirmed returns the boxes of a list that this machine has not accepted itself, or whose

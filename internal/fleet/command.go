@@ -61,5 +61,5 @@ func (o *Operator) ReplaceCommand(ctx context.Context, r contract.Release, path 
 	if err != nil {
 		return err
 	}
-	return (&durable.Disk{}).WriteFile(path, command, 0o755)
+	return unlocked.WriteFile(path, command, 0o755)
 }

@@ -17,7 +17,7 @@ import (
 // whoever writes there could otherwise make himself an owner.
 func People(home string) (store.Store, error) {
 	dir := filepath.Join(home, "people")
-	if err := (&durable.Disk{}).Mkdir(dir, 0o700); err != nil {
+	if err := unlocked.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
 	return store.Open("file://" + dir)
@@ -137,14 +137,13 @@ func (s Seat) Save() error {
 	if err != nil {
 		return err
 	}
-	disk := &durable.Disk{}
-	err = errors.Join(disk.Mkdir(dir, 0o700),
-		disk.WriteFile(filepath.Join(dir, settingsFile), []byte(config.Line("console", s.URL)+"\n"), 0o600))
+	err = errors.Join(unlocked.Mkdir(dir, 0o700),
+		unlocked.WriteFile(filepath.Join(dir, settingsFile), []byte(config.Line("console", s.URL)+"\n"), 0o600))
 	if err == nil && len(s.CA) > 0 {
-		err = disk.WriteFile(filepath.Join(dir, seatCA), s.CA, 0o600)
+		err = unlocked.WriteFile(filepath.Join(dir, seatCA), s.CA, 0o600)
 	}
 	if err != nil {
 		return err
 	}
-	return disk.WriteFile(filepath.Join(dir, seatToken), []byte(s.Token+"\n"), 0o600) // last: it counts from now on
+	return unlocked.WriteFile(filepath.Join(dir, seatToken), []byte(s.Token+"\n"), 0o600) // last: it counts from now on
 }

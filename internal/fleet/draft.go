@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/durable"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/trust"
@@ -125,7 +124,7 @@ func (h *Home) Precedes(d Draft) (trust.Set, error) {
 
 // Save writes the draft.
 func (d Draft) Save(path string) error {
-	return (&durable.Disk{}).WriteFile(path, d.Envelope.Encode(), 0o644)
+	return unlocked.WriteFile(path, d.Envelope.Encode(), 0o644)
 }
 
 // Edit changes a draft and removes its signatures, which were for the old text.

@@ -408,7 +408,7 @@ func (o *Operator) readBack(ctx context.Context, shown Shown, next contract.Poin
 		last = found.Payload.Audit[0]
 	}
 	return found, false,
-		fmt.Errorf("lost to %s, who made %s %s (%s) at %s: nothing of yours was written. See 'sluice status', and run "+
+		fmt.Errorf("lost to %s, who made %s %s (%s) at %s: yours was not promoted. See 'sluice status', and run "+
 			"this again if you still want it", last.Actor, what, found.Payload.Current.Version, last.Action, found.PromotedAt)
 }
 

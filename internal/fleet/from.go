@@ -145,7 +145,7 @@ func (o *Operator) since(ctx context.Context, s Shown) (contract.Time, error) {
 	if found := next.Since[current]; found.After(at.Time) {
 		at = found
 	}
-	return at, o.Home.disk.WriteFile(o.Home.path(currentFile), next.Encode(), 0o600)
+	return at, unlocked.WriteFile(o.Home.path(currentFile), next.Encode(), 0o600)
 }
 
 // identity says what a release is, whenever and from where it was promoted.

@@ -26,6 +26,9 @@ import (
 	"sluice/internal/trust"
 )
 
+// unlocked writes an operator's files. He may run two commands at once, and most files have no lock.
+var unlocked = &durable.Disk{Shared: true}
+
 // A Home is what an operator's machine knows of one deployment, whatever the store says:
 // whose signatures count, and what was promoted last. Whoever can write to the store could
 // otherwise show anything, and have it signed.
@@ -42,7 +45,6 @@ type Home struct {
 	Dir        string // "" if only the deployment file is there, and nothing is remembered
 	Deployment contract.Deployment
 	settings   map[string]string
-	disk       durable.Disk
 	memory     memory
 }
 
@@ -283,7 +285,7 @@ func NewHome(dir string, d contract.Deployment, settings map[string]string) (*Ho
 		}
 	}
 	if err := errors.Join(h.mkdir(""), h.mkdir("trust"), h.mkdir("seen"), h.accept(first, d.Trust.Encode()),
-		h.disk.WriteFile(h.path(settingsFile), []byte(lines.String()), 0o600)); err != nil {
+		unlocked.WriteFile(h.path(settingsFile), []byte(lines.String()), 0o600)); err != nil {
 		return nil, err
 	}
 	return h, h.Save(d) // last: the home counts from now on
@@ -292,7 +294,7 @@ func NewHome(dir string, d contract.Deployment, settings map[string]string) (*Ho
 // Save writes the deployment file.
 func (h *Home) Save(d contract.Deployment) error {
 	h.Deployment = d
-	return h.disk.WriteFile(h.path(deploymentFile), d.Encode(), 0o600)
+	return unlocked.WriteFile(h.path(deploymentFile), d.Encode(), 0o600)
 }
 
 // File is the path of the deployment file, "" if nothing is remembered.
@@ -310,7 +312,7 @@ func (h *Home) path(parts ...string) string {
 	return filepath.Join(append([]string{h.Dir}, parts...)...)
 }
 
-func (h *Home) mkdir(name string) error { return h.disk.Mkdir(h.path(name), 0o700) }
+func (h *Home) mkdir(name string) error { return unlocked.Mkdir(h.path(name), 0o700) }
 
 // Complete sets the flags from the settings that are not set yet.
 func (h *Home) Complete(set *flag.FlagSet) error {
@@ -331,7 +333,7 @@ func (h *Home) accept(set trust.Set, data []byte) error {
 	if h.Dir == "" {
 		return nil
 	}
-	return h.disk.WriteFile(h.trustFile(set.Number), data, 0o600)
+	return unlocked.WriteFile(h.trustFile(set.Number), data, 0o600)
 }
 
 // Lock keeps other commands out of what this machine remembers, until it is released.
@@ -567,7 +569,7 @@ func (h *Home) see(ctx context.Context, set trust.Set, p trust.Pointer) error {
 		return nil
 	}
 	counting.Channels[p.Channel] = water
-	return h.disk.WriteFile(h.seenFile(p.Component), contract.EncodeRecord(*counting), 0o600)
+	return unlocked.WriteFile(h.seenFile(p.Component), contract.EncodeRecord(*counting), 0o600)
 }
 
 // know compares the releases of a pointer with what this machine knows of their versions on that channel: a
@@ -613,8 +615,8 @@ func (h *Home) know(p contract.Pointer, remember bool) (fresh []contract.Version
 			}
 		}
 		if remember && changed {
-			if err := errors.Join(h.disk.Mkdir(filepath.Dir(path), 0o700),
-				h.disk.WriteFile(path, contract.EncodeRecord(known), 0o600)); err != nil {
+			if err := errors.Join(unlocked.Mkdir(filepath.Dir(path), 0o700),
+				unlocked.WriteFile(path, contract.EncodeRecord(known), 0o600)); err != nil {
 				return nil, err
 			}
 		}

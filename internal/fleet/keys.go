@@ -14,7 +14,6 @@ import (
 
 	"aead.dev/minisign"
 
-	"sluice/internal/durable"
 	"sluice/internal/outcome"
 	"sluice/internal/trust"
 )
@@ -44,7 +43,7 @@ func WritePublic(path string, private ed25519.PrivateKey) error {
 	if err != nil {
 		return err
 	}
-	return (&durable.Disk{}).WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: publicBlock, Bytes: spki}), 0o644)
+	return unlocked.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: publicBlock, Bytes: spki}), 0o644)
 }
 
 // unused returns an error if there is a file already.
@@ -74,11 +73,11 @@ func NewKey(path, above string) (ed25519.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	block, disk := pem.EncodeToMemory(&pem.Block{Type: privateBlock, Bytes: pkcs8}), &durable.Disk{}
-	if err := disk.Mkdir(filepath.Dir(path), 0o700); err != nil {
+	block := pem.EncodeToMemory(&pem.Block{Type: privateBlock, Bytes: pkcs8})
+	if err := unlocked.Mkdir(filepath.Dir(path), 0o700); err != nil {
 		return nil, err
 	}
-	return private, disk.WriteFile(path, append([]byte(above), block...), 0o600)
+	return private, unlocked.WriteFile(path, append([]byte(above), block...), 0o600)
 }
 
 // OutsideSource returns an error if a file with a key would be in a git work tree. Sooner or

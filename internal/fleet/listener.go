@@ -29,8 +29,9 @@ const (
 	firstPause  = time.Second // the next ones are four times as long
 )
 
-// maxTold is how many bytes the record of what was told may have: 10,000 silent boxes.
-const maxTold = 4 << 20
+// maxTold is how many bytes the record of what was told may have: all boxes may be silent, and each takes less here
+// than in their list.
+const maxTold = contract.MaxBoxes
 
 // A Listener hears events.
 type Listener func(ctx context.Context, event []byte) error
@@ -112,7 +113,7 @@ func (o *Operator) Notify(ctx context.Context, listeners []Listener) ([]Event, e
 	if maps.Equal(before, after) {
 		return events, nil
 	}
-	return events, errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), (&durable.Disk{}).WriteFile(file, after.encode(),
+	return events, errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), unlocked.WriteFile(file, after.encode(),
 		0o600))
 }
 

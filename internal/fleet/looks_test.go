@@ -430,7 +430,8 @@ func TestHeartbeatsAreRememberedWhole(t *testing.T) {
 			t.Fatal(err)
 		}
 		all, older := looks{Boxes: map[contract.Label]heard{}}, contract.Speaks{contract.PointerLadder: {contract.One}}
-		for i, speaks := range []contract.Speaks{older, older, older, older, h.Speaks, {}} { // in any order, two meet
+		// A map has no order. With four of six alike, two of them are always neighbours.
+		for i, speaks := range []contract.Speaks{older, older, older, older, h.Speaks, {}} {
 			h.Speaks = speaks
 			all.Boxes[contract.Label(fmt.Sprint(i))] = heard{Beat: said[contract.Heartbeat]{What: h}}
 		}

@@ -57,15 +57,19 @@ func ByMatter(rows []Row) []Row {
 // Find returns the rows that all words are about: a component, a channel, a version, a state, the code of a reason, or
 // a part of a box's name.
 func Find(rows []Row, words []string) ([]Row, error) {
+	about := func(r Row) []string {
+		return []string{r.Label, r.Fleet, r.Component, r.Channel, r.Running, string(r.State), r.Code()}
+	}
 	rest := rows
 	for _, word := range words {
-		known := []string{}
 		is := func(r Row) bool {
-			of := []string{r.Label, r.Fleet, r.Component, r.Channel, r.Running, string(r.State), r.Code()}
-			known = append(known, of...)
-			return word != "" && (slices.Contains(of, word) || strings.Contains(r.Label, word))
+			return word != "" && (slices.Contains(about(r), word) || strings.Contains(r.Label, word))
 		}
 		if !slices.ContainsFunc(rows, is) && len(rows) > 0 {
+			var known []string
+			for _, r := range rows {
+				known = append(known, about(r)...)
+			}
 			return nil, outcome.Unknown("box, component, channel, version or state", word, known, "sluice status -all")
 		}
 		rest = slices.DeleteFunc(slices.Clone(rest), func(r Row) bool { return !is(r) })

@@ -74,7 +74,7 @@ func (o *Operator) Sweep(ctx context.Context) (removed []string, _ error) {
 			delete(next.Since, release)
 		}
 	}
-	return removed, errors.Join(append(errs, o.Home.disk.WriteFile(o.Home.path(unnamedFile), next.Encode(), 0o600))...)
+	return removed, errors.Join(append(errs, unlocked.WriteFile(o.Home.path(unnamedFile), next.Encode(), 0o600))...)
 }
 
 // aged says since when releases are as they are now, given what was known at the last look.

@@ -30,7 +30,7 @@ type patient struct {
 	abort func()
 	left  time.Duration // how long the next bytes, SlowPatience at Slowest, may still take
 	got   int64         // of these bytes
-	err   error         // that has ended it
+	err   error         // why the body has ended
 }
 
 // newPatient returns a body that ends with ErrTransient when it stalls, so that nobody who reads it hangs. Only time

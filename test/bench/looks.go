@@ -65,7 +65,7 @@ func look(ctx context.Context, how bench, t *table, boxes int) (err error) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	memory, kilobytes := filepath.Join(dir, "memory"), 0
 	run := func(args ...string) (cost, error) {
-		// Linux counts the memory of what started a program, too: time is small.
+		// Linux counts the memory of what started a program, too. So time(1) starts it, which has little.
 		c := exec.CommandContext(ctx, "time", append([]string{"-o", memory, "-f", "most: %M",
 			filepath.Join(how.bin, "sluice")}, args...)...)
 		var said bytes.Buffer

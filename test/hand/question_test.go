@@ -53,7 +53,7 @@ func TestWhileAQuestionStands(t *testing.T) {
 				if status != 0 || current() != "2" {
 					t.Errorf("exit status %d, %s is current: %s", status, current(), out)
 				}
-			} else if status != 1 || current() != c.left || !strings.Contains(out, "nothing of yours was written") {
+			} else if status != 1 || current() != c.left || !strings.Contains(out, "yours was not promoted") {
 				t.Errorf("exit status %d, %s is current: %s", status, current(), out)
 			}
 		})
@@ -126,7 +126,7 @@ func TestTwoAnswer(t *testing.T) {
 	for _, o := range operators {
 		if status, out := o.ends(); status == 0 {
 			won++
-		} else if !strings.Contains(out, "lost to ") || !strings.Contains(out, "nothing of yours was written") {
+		} else if !strings.Contains(out, "lost to ") || !strings.Contains(out, "yours was not promoted") {
 			t.Errorf("exit status %d: %s", status, out)
 		}
 	}
