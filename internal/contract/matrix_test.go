@@ -137,8 +137,8 @@ func TestEveryMinorIsKept(t *testing.T) {
 
 // stamp says of a document that it is of another step.
 func stamp(doc, member string, s Step) string {
-	before, after, _ := strings.Cut(doc, `"`+member+`": "`) // the first is the document's own
-	_, after, _ = strings.Cut(after, `"`)
+	before, after, _ := strings.Cut(doc, `"`+member+`":`) // the first is the document's own
+	_, after, _ = strings.Cut(strings.TrimLeft(after, ` "`), `"`)
 	return before + `"` + member + `": "` + s.String() + `"` + after
 }
 

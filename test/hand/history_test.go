@@ -28,8 +28,8 @@ func TestLookingBack(t *testing.T) {
 	}
 	w.step("fetch once", 0, "")
 	shows("rollback edge -to 1 -yes", "edge is 1 on stable")
-	shows("history edge", `(?s)stable +1 +\S+@\S+ +1 took it\n.* 1 → 2 +\S+ +1 took it\n.*  back to 1 `)
-	shows("history -box box-1", `(?s) edge +stable +1 +applied\n.* edge +stable +2 +applied\n`)
+	shows("history edge", `(?s)stable +1 +\S+@\S+ +1 took it +\d+ B\n.* 1 → 2 +\S+ +1 took it +\d+ B\n.*  back to 1 `)
+	shows("history -box box-1", `(?s) edge +stable +1 +applied +\d+ B\n.* edge +stable +2 +applied +\d+ B\n`)
 
 	w.promote(w.bundle("3", script("3")), "-channel", "canary")
 	shows("update edge -from canary -min-age 72h -yes", "^edge is 3 on canary only since")
