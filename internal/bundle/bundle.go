@@ -176,7 +176,7 @@ func Inspect(disk *durable.Disk, r io.Reader, dir string) (Info, error) {
 		return Info{}, err
 	}
 	if _, err := io.Copy(io.Discard, raw); err != nil {
-		return Info{}, fmt.Errorf("%w: %s", ErrBad, err)
+		return Info{}, fmt.Errorf("%w: %w", ErrBad, err)
 	}
 	if raw.N == 0 {
 		return Info{}, fmt.Errorf("%w: it unpacks to more than %d bytes", ErrBad, contract.MaxUnpacked)
@@ -241,7 +241,7 @@ func UnpackAny(disk *durable.Disk, r io.Reader, dir string, want contract.Artifa
 		return m, err
 	}
 	if _, err := io.Copy(io.Discard, raw); err != nil {
-		return m, fmt.Errorf("%w: %s", ErrBad, err)
+		return m, fmt.Errorf("%w: %w", ErrBad, err)
 	}
 	if raw.N != 1 {
 		return m, fmt.Errorf("%w: it does not unpack to the %d bytes that were signed", ErrBad, want.TarSize)
@@ -282,7 +282,7 @@ func begin(t *tar.Reader, want contract.Digest) (data []byte, m contract.Manifes
 	}
 	data = make([]byte, h.Size)
 	if _, err = io.ReadFull(t, data); err != nil {
-		return nil, m, fmt.Errorf("%w: %s", ErrBad, err)
+		return nil, m, fmt.Errorf("%w: %w", ErrBad, err)
 	}
 	m, err = accept(data, want)
 	return data, m, err
@@ -320,7 +320,7 @@ func unpack(disk *durable.Disk, t *tar.Reader, dir string, wantManifest contract
 			break
 		}
 		if err != nil {
-			return m, fmt.Errorf("%w: %s", ErrBad, err)
+			return m, fmt.Errorf("%w: %w", ErrBad, err)
 		}
 		if h.Typeflag == tar.TypeDir {
 			continue // unpackFile makes the folders that it needs

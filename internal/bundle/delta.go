@@ -2,13 +2,16 @@ package bundle
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"sluice/internal/contract"
@@ -48,12 +51,12 @@ func MakeDelta(ctx context.Context, w io.Writer, old, new string) error {
 	if err := writeDelta(ctx, w, before, after); err != nil {
 		return err
 	}
-	there, like := shared(was), alike(was)
+	there, like := shared(was), alike(was, is)
 	for _, f := range is.Files {
 		if _, same := there[f.SHA256]; same {
 			continue
 		}
-		from := like(f.Path)
+		from := like(f)
 		if !affords(f.Size + from.Size) {
 			return fmt.Errorf("%q is too large to make a delta of it here", f.Path)
 		}
@@ -118,22 +121,41 @@ func shared(m contract.Manifest) map[contract.Digest]contract.File {
 	return out
 }
 
+// renamedWithin is by which part of its size a file may differ from one that it is taken for: a quarter.
+const renamedWithin = 4
+
 var digits = regexp.MustCompile(`[0-9]+`)
 
 // alike returns what finds the public file of a build that a new one is probably made from: the one with its path, or
-// else with other numbers in it, as in lib/json-1.2.jar.
-func alike(m contract.Manifest) func(path string) contract.File {
+// else with other numbers in it, as in lib/json-1.2.jar. Or else it was renamed: then one of about its size is gone.
+func alike(was, is contract.Manifest) func(contract.File) contract.File {
 	exact, nearly := map[string]contract.File{}, map[string]contract.File{}
-	for _, f := range m.Files {
+	for _, f := range was.Files {
 		if public(f) {
 			exact[f.Path], nearly[digits.ReplaceAllString(f.Path, "0")] = f, f
 		}
 	}
-	return func(path string) contract.File {
-		if f, there := exact[path]; there {
-			return f
+	left := maps.Clone(exact)
+	for _, f := range is.Files {
+		delete(left, f.Path)
+	}
+	bySize := func(a, b contract.File) int { return cmp.Or(cmp.Compare(a.Size, b.Size), cmp.Compare(a.Path, b.Path)) }
+	gone := slices.SortedFunc(maps.Values(left), bySize)
+	return func(f contract.File) contract.File {
+		if from, there := exact[f.Path]; there {
+			return from
 		}
-		return nearly[digits.ReplaceAllString(path, "0")]
+		if from, there := nearly[digits.ReplaceAllString(f.Path, "0")]; there {
+			return from
+		}
+		from, least := contract.File{}, f.Size/renamedWithin
+		i, _ := slices.BinarySearchFunc(gone, f, bySize)
+		for _, g := range gone[max(i-1, 0):min(i+1, len(gone))] {
+			if apart := max(g.Size-f.Size, f.Size-g.Size); apart <= least && g.Size+f.Size <= maxPatched {
+				from, least = g, apart
+			}
+		}
+		return from
 	}
 }
 

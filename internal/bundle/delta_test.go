@@ -59,10 +59,12 @@ func TestDelta(t *testing.T) {
 		return string(out)
 	}
 	program, library, data := noise(200_000), noise(50_000), noise(80_000)
+	page, secret := noise(30_000), noise(len(data))
 	old, _ := built(t, "1", map[string]string{"share/hello": program, "lib/json-1.2.jar": library, "data": data,
-		"gone": "x", "secret*": data + "s"})
+		"gone": "x", "app-fe.js": page, "secret*": secret})
 	next, want := built(t, "2", map[string]string{"share/hello": program[:9000] + "new" + program[9000:],
-		"lib/json-1.3.jar": library + "more", "moved/data": data, "empty": "", "new": "a new file", "secret*": data + "s"})
+		"web/app-ab.js":    page + "more",
+		"lib/json-1.3.jar": library + "more", "moved/data": data, "empty": "", "new": "a new file", "secret*": secret})
 
 	var delta bytes.Buffer
 	if err := MakeDelta(t.Context(), &delta, old, next); err != nil {
