@@ -24,7 +24,7 @@ func counting(rows []Row) func(Row) bool {
 func Untaken(p contract.Pointer, rows []Row) bool {
 	failed, counts := false, counting(rows)
 	for _, r := range rows {
-		if !counts(r) || r.Component != string(p.Component) || r.Channel != string(p.Channel) {
+		if !counts(r) || !r.of(p.Target()) {
 			continue
 		}
 		if r.Running == string(p.Payload.Current.Version) {

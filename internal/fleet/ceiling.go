@@ -109,7 +109,8 @@ func (o *Operator) stranded(ctx context.Context, of func(beat) bool, needs ...ne
 	}
 	for _, b := range beats {
 		if errors.Is(b.err, store.ErrTransient) {
-			return b.err
+			return fmt.Errorf("can't tell whether box %s can read this: %w. Try again, or leave that check out with -strand",
+				b.label, b.err)
 		}
 		if b.err != nil {
 			o.Tell(fmt.Sprintf("can't tell whether box %s can read this: %s", b.label, unreadable(b.err)))

@@ -17,6 +17,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
+	"sluice/internal/store"
 )
 
 // Which deltas are made. A box that finds none downloads the whole bundle, so it is enough to have those that pay.
@@ -74,7 +75,7 @@ func (o *Operator) WithDeltas(ctx context.Context, shown Shown, p Plan, rows []R
 func bases(p contract.Pointer, next contract.Version, rows []Row) []contract.Release {
 	run := map[contract.Version]int{}
 	for _, r := range rows {
-		if r.Component == string(p.Component) && r.Channel == string(p.Channel) {
+		if r.of(p.Target()) {
 			run[contract.Version(r.Running)]++
 		}
 	}
@@ -102,7 +103,7 @@ func (o *Operator) delta(ctx context.Context, p Plan, platform contract.Platform
 	}
 	defer os.RemoveAll(dir)
 	was, is, proof := filepath.Join(dir, "old"), filepath.Join(dir, "new"), filepath.Join(dir, "proof")
-	if err := errors.Join(os.Mkdir(was, 0o700), os.Mkdir(is, 0o700), os.Mkdir(proof, 0o700),
+	if err := cmp.Or(os.Mkdir(was, 0o700), os.Mkdir(is, 0o700), os.Mkdir(proof, 0o700),
 		o.spread(ctx, old, was), o.spread(ctx, a, is)); err != nil {
 		return d, err
 	}
@@ -141,7 +142,7 @@ func (o *Operator) spread(ctx context.Context, a contract.Artifact, dir string) 
 	defer body.Close()
 	// Whoever writes to the store could otherwise fill the disk here.
 	_, err = bundle.UnpackAny(&durable.Disk{Scratch: true}, io.LimitReader(body, a.Size), dir, a)
-	if errors.Is(err, bundle.ErrBad) {
+	if errors.Is(err, bundle.ErrBad) && !errors.Is(err, store.ErrTransient) {
 		err = outcome.Refuse(outcome.DigestMismatch, "%q of %s is not what was signed: find out who writes there (%w)", a.Key,
 			o.Store, err)
 	}

@@ -4,12 +4,16 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"testing/iotest"
 
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
+	"sluice/internal/outcome"
 	"sluice/internal/store"
 )
 
@@ -89,4 +93,31 @@ func TestReleaseWithoutBundles(t *testing.T) {
 	if units := o.Restarts(t.Context(), "edge", contract.Release{Version: "1"}); len(units) > 0 || len(told) != 1 {
 		t.Errorf("%q, %q", units, told)
 	}
+}
+
+// cutOff is a store whose bundles and heartbeats break off.
+type cutOff struct{ store.Store }
+
+func (cutOff) Open(context.Context, string, int64) (*store.Stream, error) {
+	return &store.Stream{ReadCloser: io.NopCloser(iotest.ErrReader(store.ErrTransient))}, nil
+}
+
+func (c cutOff) Get(ctx context.Context, key string, limit int64, unless string) (store.Object, error) {
+	if strings.HasPrefix(key, contract.StatusPrefix) {
+		return store.Object{}, store.ErrTransient
+	}
+	return c.Store.Get(ctx, key, limit, unless)
+}
+
+// A bad line is not taken for an attacker, nor for a box that did nothing.
+func TestBodiesThatBreakOff(t *testing.T) {
+	o := open(t, nil)
+	ends(t, o, "box-1", "edge", "1", ended(must(t, o, "1"), outcome.Applied, ""))
+	o.Store = cutOff{o.Store}
+	err := o.spread(t.Context(), contract.Artifact{Key: "any", Size: 1, TarSize: 1}, t.TempDir())
+	if !errors.Is(err, store.ErrTransient) || refused(err) {
+		t.Error(err)
+	}
+	_, err = o.History(t.Context(), "edge", "")
+	says(t, err, "not all boxes are counted")
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -25,7 +26,7 @@ type Change struct {
 	Failed    int                `json:"failed"` // boxes that refused it, or put the old build back
 	Why       string             `json:"why"`    // what most of those say, "" if there are none
 	// Downloaded is what a box has downloaded for it, in bytes: the median of those that tell, so that one captured
-	// box can't choose it.
+	// box can't drive it up.
 	Downloaded int64 `json:"downloaded"`
 }
 
@@ -64,6 +65,9 @@ func (o *Operator) History(ctx context.Context, c contract.Component, ch contrac
 		return cmp.Or(a.At.Compare(b.At.Time), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Channel, b.Channel))
 	})
 	tally(out, beats)
+	if i := slices.IndexFunc(beats, func(b beat) bool { return errors.Is(b.err, store.ErrTransient) }); i >= 0 {
+		errs = append(errs, fmt.Errorf("not all boxes are counted: %w", beats[i].err))
+	}
 	return out, errors.Join(append(errs, err)...)
 }
 
@@ -108,7 +112,7 @@ func tally(changes []Change, beats []beat) {
 	}
 	for i, all := range sizes {
 		slices.Sort(all)
-		changes[i].Downloaded = all[len(all)/2]
+		changes[i].Downloaded = all[(len(all)-1)/2]
 	}
 	for i, reasons := range why {
 		changes[i].Why = slices.MaxFunc(slices.Sorted(maps.Keys(reasons)), func(a, b string) int {

@@ -40,6 +40,18 @@ func must(t *testing.T, o *Operator, v contract.Version) contract.Pointer {
 	return p
 }
 
+func TestOneBoxDoesNotDriveDownloadsUp(t *testing.T) {
+	o := open(t, nil)
+	one, two := ended(must(t, o, "1"), outcome.Applied, ""), ended(must(t, o, "2"), outcome.Applied, "")
+	for label, bytes := range map[contract.Label]int64{"honest": 700, "captured": 1 << 62, "old": 0} {
+		one.Downloaded = bytes
+		ends(t, o, label, "edge", "2", two, one)
+	}
+	if changes, err := o.History(t.Context(), "edge", ""); err != nil || changes[0].Downloaded != 700 {
+		t.Errorf("%+v, %v", changes, err)
+	}
+}
+
 func TestHistory(t *testing.T) {
 	o := open(t, nil)
 	one, two := must(t, o, "1"), must(t, o, "2")

@@ -252,7 +252,7 @@ func row(beat beat, name contract.Component, c contract.ComponentStatus, p *cont
 	if c.Result != nil {
 		r.Outcome, r.endings, r.unfit = string(c.Result.Outcome), c.Result.Endings(), c.Result.Unfit
 		if p != nil && c.Result.Equal(p.Tuple()) { // which a box still knows after a reboot
-			r.Downloaded = cmp.Or(r.Downloaded, c.Result.Downloaded)
+			r.Downloaded = cmp.Or(c.Result.Downloaded, r.Downloaded)
 		}
 	}
 	if c.Journal != nil {
