@@ -119,14 +119,17 @@ func TestFullDisks(t *testing.T) {
 			var p contract.Pointer
 			var free func()
 			if c.downloaded { // it fills up after that
-				must[string](t)(f.Exec(ctx, "systemctl", "stop", "sluice-verify@edge.path"))
+				// verify waits for its lock. To stop its path unit would not do: a repair starts that again.
+				lock := must[*durable.Lock](t)((&durable.Disk{}).Acquire(ctx,
+					fmt.Sprintf("/proc/%d/root%s", b.pid1, layout.VerifyLock)))
+				defer lock.Release()
 				p = must[contract.Pointer](t)(f.Promote(ctx, file))
 				must[struct{}](t)(struct{}{}, Until(ctx, "the download", RollTime, func() (bool, error) {
 					_, err := os.Stat(filepath.Join(f.Root, layout.Root("/").Download("edge", version), layout.ObjectName))
 					return err == nil, err
 				}))
 				free = f.fill(t, c.folder, c.leave)
-				must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-verify@edge.path"))
+				lock.Release()
 			} else {
 				free = f.fill(t, c.folder, c.leave)
 				p = must[contract.Pointer](t)(f.Promote(ctx, file))
