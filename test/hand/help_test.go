@@ -138,8 +138,9 @@ func TestDocsHaveRealCommands(t *testing.T) {
 	if err != nil || len(pages) < 10 {
 		t.Fatal(pages, err)
 	}
-	// Code between backticks, which may go on in the next line, and lines of code.
-	code := regexp.MustCompile("(?m)`([^`]+)`|^    (.+)$|^([a-z]+ .+)$")
+	// Code between backticks, which may go on in the next line, and lines of code. A fence is passed over: one backtick
+	// that is counted wrongly turns all code after it into prose.
+	code := regexp.MustCompile("(?m)^ *```.*$|`([^`]+)`|^    ([^`\n]+)$|^(sluice [^`\n]+)$")
 	flag, ends := regexp.MustCompile(`^-[a-z][a-z0-9-]*$`), regexp.MustCompile(`;|&&|\|| #|<|>`)
 	quoted, text := regexp.MustCompile(`'[^']*'`), map[string]string{} // the help of a command
 	for _, page := range append(pages, "../../README.md") {
@@ -150,9 +151,10 @@ func TestDocsHaveRealCommands(t *testing.T) {
 			}
 			var lines []string
 			for _, m := range code.FindAllStringSubmatch(string(data), -1) {
-				if m[3] == "" || strings.HasPrefix(m[3], "sluice ") { // else it is prose
-					lines = append(lines, ends.Split(quoted.ReplaceAllString(m[1]+m[2]+m[3], "x"), -1)...)
+				if strings.Contains(m[1], "\n\n") {
+					t.Fatalf("a backtick is not closed before %.80q", m[1])
 				}
+				lines = append(lines, ends.Split(quoted.ReplaceAllString(m[1]+m[2]+m[3], "x"), -1)...)
 			}
 			for _, line := range lines {
 				words := strings.Fields(line)
