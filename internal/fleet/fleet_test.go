@@ -816,6 +816,11 @@ func TestAdvice(t *testing.T) {
 			Payload: contract.PointerPayload{Audit: []contract.Audit{{Action: rollbackAction, From: "2"}}}}}, "gate",
 			`read its last log lines in the reason. If 1 can't read newer data, and its manifest has "data": run ` +
 				"'sluice rollback edge -channel stable -with-data'"},
+		"the operator can't read": {Row{State: Unreadable, Reason: unreadable(store.ErrDenied)}, "store",
+			"look again. If this lasts, check your own connection to the store, and your credentials"},
+		"the operator sees an old pointer": {Row{State: Unreadable, Reason: "replay: x"}, "replay",
+			"look again: a replica may lag. If this lasts, find out who restored an old state of the store. To promote " +
+				"over an old pointer, run 'sluice update' with -replace"},
 		"a unit is not armed": {Row{State: Current, Reason: "arm: x"}, "arm", "look at that unit on the box"},
 		"a service does not stop": {Row{State: Rolling, Reason: "slow: converging", WaitsFor: []string{"a.service"}},
 			"slow", "if this lasts, run 'systemctl status a.service' on the box. If a service does not stop, end it with " +

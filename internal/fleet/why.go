@@ -153,6 +153,16 @@ var explanations = map[outcome.Word]Explanation{
 	outcome.Interrupted: {"a power loss or a kill stopped the update", "nothing: the box tries three times"},
 }
 
+// unread explains the codes of an unreadable row that mean something else than from a box: here it is the operator's
+// machine that failed to read, or refused.
+var unread = map[outcome.Word]Explanation{
+	outcome.Store: {"this machine could not read the store, so it can't tell how the box is",
+		"look again. If this lasts, check your own connection to the store, and your credentials"},
+	outcome.Replay: {"the store shows something older than this machine has seen",
+		"look again: a replica may lag. If this lasts, find out who restored an old state of the store. To promote " +
+			"over an old pointer, run 'sluice update' with -replace"},
+}
+
 // Code is the stable word that a row's reason begins with. The reason for a rollback
 // that failed says why the new build was given up, which is not what needs somebody now.
 func (r Row) Code() string {
@@ -172,6 +182,9 @@ func (r Row) known() bool {
 
 // Why explains a row.
 func (r Row) Why() Explanation {
+	if e, other := unread[outcome.Word(r.Code())]; other && r.State == Unreadable {
+		return e
+	}
 	e := explanations[outcome.Word(r.Code())]
 	if r.State == RolledBack && r.Code() == string(outcome.Store) {
 		e = Explanation{"the box could not reach its store, neither with the new build nor without it",
