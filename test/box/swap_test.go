@@ -91,7 +91,8 @@ func TestHostileUsers(t *testing.T) {
 		return must[string](t)(f.Bundle(ctx, "edge-"+version, files))
 	}
 	must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, bundle("1"))), outcome.Applied))
-	must[string](t)(f.Exec(ctx, "systemctl", "stop", "sluice-stage@edge.path"))
+	// To stop a path unit would not do: heal starts it again, and on a slow machine its timer fires during this test.
+	must[string](t)(f.Exec(ctx, "systemctl", "mask", "--runtime", "--now", "sluice-stage@edge.path"))
 	two := must[contract.Pointer](t)(f.Promote(ctx, bundle("2")))
 	must[struct{}](t)(struct{}{}, Until(ctx, "a verified tree", RollTime, func() (bool, error) {
 		_, err := os.Stat(filepath.Join(f.Root, root.Path(layout.Requested, "edge")))
@@ -100,8 +101,9 @@ func TestHostileUsers(t *testing.T) {
 
 	const swaps = 60_000
 	// Each run traced.
-	must[string](t)(f.Exec(ctx, "systemctl", "stop", "sluice-verify@edge.path", "sluice-apply@edge.path",
-		"sluice-fetch.service"))
+	must[string](t)(f.Exec(ctx, "systemctl", "mask", "--runtime", "--now", "sluice-verify@edge.path",
+		"sluice-apply@edge.path"))
+	must[string](t)(f.Exec(ctx, "systemctl", "stop", "sluice-fetch.service"))
 	m, _, err := record.Manifest(filepath.Join(f.Root, root.Tree("edge", "2")))
 	if err != nil {
 		t.Fatal(err)
@@ -140,6 +142,8 @@ func TestHostileUsers(t *testing.T) {
 		"allowed", runs, deep, most, bound)
 
 	// The units as they are.
+	must[string](t)(f.Exec(ctx, "systemctl", "unmask", "--runtime", "sluice-verify@edge.path", "sluice-stage@edge.path",
+		"sluice-apply@edge.path"))
 	must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-fetch.service", "sluice-verify@edge.path",
 		"sluice-stage@edge.path", "sluice-apply@edge.path"))
 	stops := []func() int{
