@@ -7,7 +7,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -21,33 +20,22 @@ import (
 func keepData(ctx context.Context, _ bench, t *table) error {
 	t.title = "Data that is kept for going back, ms"
 	t.head = []string{"", "first copy", "service away", "cp -a"}
-	dir, err := os.MkdirTemp("/var/tmp", "sluice-bench-data-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
 	for _, kind := range []string{"ext4", "xfs"} {
-		if err := errors.Join(keptOn(ctx, t, dir, kind, "10,000 files of 4 KiB", manyFiles),
-			keptOn(ctx, t, dir, kind, "one file of 5 GiB", oneFile)); err != nil {
+		if err := errors.Join(keptOn(ctx, t, kind, "10,000 files of 4 KiB", manyFiles),
+			keptOn(ctx, t, kind, "one file of 5 GiB", oneFile)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func keptOn(ctx context.Context, t *table, dir, kind, name string, fill func(string) error) (err error) {
-	image, at := filepath.Join(dir, "disk"), filepath.Join(dir, "mnt")
-	run := func(argv ...string) error {
-		if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%v: %w: %s", argv, err, out)
-		}
-		return nil
-	}
-	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 24<<30), run("mkfs."+kind, "-q", image),
-		os.MkdirAll(at, 0o755), run("mount", "-o", "loop", image, at)); err != nil {
+func keptOn(ctx context.Context, t *table, kind, name string, fill func(string) error) (err error) {
+	d, err := newDisk(kind)
+	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, run("umount", at), os.Remove(image)) }()
+	defer func() { err = errors.Join(err, d.remove()) }()
+	at := d.path
 	folder := filepath.Join(at, "lib/hello")
 	if err := errors.Join(os.MkdirAll(folder, 0o755), fill(folder), run("sync", "-f", at)); err != nil {
 		return err

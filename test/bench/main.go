@@ -83,8 +83,8 @@ type part struct {
 	run  func(context.Context, bench, *table) error
 }
 
-var parts = []part{{"rolls", rolls}, {"restarts", restarts}, {"deltas", deltas}, {"noticed", noticed}, {"door", door},
-	{"looks", looks}, {"idle", idle}, {"boots", boots}, {"data", keepData}}
+var parts = []part{{"rolls", rolls}, {"disks", disks}, {"restarts", restarts}, {"deltas", deltas}, {"noticed", noticed},
+	{"door", door}, {"looks", looks}, {"idle", idle}, {"boots", boots}, {"data", keepData}}
 
 func main() {
 	var b bench
