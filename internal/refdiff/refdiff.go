@@ -16,6 +16,7 @@ import (
 	"io"
 	"runtime/debug"
 	"slices"
+	"sync"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -310,20 +311,18 @@ func (h *Head) write(oldFile, new []byte, blocks []block, p *predictor) ([]byte,
 	if err != nil {
 		return nil, err
 	}
-	level, most := zstd.SpeedBestCompression, maxWindow
-	if len(oldFile)+len(new) <= smallFiles { // the memory for more takes longer to clear than they take
-		level, most = zstd.SpeedBetterCompression, smallFiles
+	small := len(oldFile)+len(new) <= smallFiles
+	enc, err := smallEncoder()
+	if !small {
+		enc, err = newEncoder(small)
 	}
-	options := []zstd.EOption{zstd.WithEncoderLevel(level), zstd.WithWindowSize(most),
-		zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false)}
-	enc, err := zstd.NewWriter(nil, options...)
 	if err != nil {
 		return nil, err
 	}
 	var body []byte
 	for i, s := range out {
 		if i == streamBytes && old != nil {
-			if enc, err = zstd.NewWriter(nil, append(options, zstd.WithEncoderDictRaw(spareID, old))...); err != nil {
+			if enc, err = newEncoder(small, zstd.WithEncoderDictRaw(spareID, old)); err != nil {
 				return nil, err
 			}
 		}
@@ -332,6 +331,18 @@ func (h *Head) write(oldFile, new []byte, blocks []block, p *predictor) ([]byte,
 		h.Streams[i] = uint64(len(body) - before)
 	}
 	return append(h.encode(), body...), nil
+}
+
+// smallEncoder is shared: to set one up takes longer than to compress a small file.
+var smallEncoder = sync.OnceValues(func() (*zstd.Encoder, error) { return newEncoder(true) })
+
+func newEncoder(small bool, more ...zstd.EOption) (*zstd.Encoder, error) {
+	level, most := zstd.SpeedBestCompression, maxWindow
+	if small { // the memory for more takes longer to clear than such files take
+		level, most = zstd.SpeedBetterCompression, smallFiles
+	}
+	return zstd.NewWriter(nil, append([]zstd.EOption{zstd.WithEncoderLevel(level), zstd.WithWindowSize(most),
+		zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false)}, more...)...)
 }
 
 // spare returns the bytes of the old file that no copy takes. New code is like the old code in whose place it
