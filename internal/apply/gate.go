@@ -520,7 +520,7 @@ func (j *judge) inSet(program string) (rel string, is bool) {
 }
 
 func isScript(file string) bool {
-	f, err := os.Open(file)
+	f, err := durable.Open(file)
 	if err != nil {
 		return false
 	}

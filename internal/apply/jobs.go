@@ -107,17 +107,18 @@ func (j *judge) program(name string) error {
 	if name == "" || node.Hidden(name) {
 		return nil
 	}
-	f, err := os.Open(j.State.Root.Join(name))
+	st, err := os.Stat(j.State.Root.Join(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("there is no %q", name)
 	}
+	if err == nil && (!st.Mode().IsRegular() || st.Mode()&0o111 == 0) {
+		return fmt.Errorf("%q is not executable", name)
+	}
+	f, err := durable.Open(j.State.Root.Join(name))
 	if err != nil {
 		return nil // it can't be seen from here
 	}
 	defer f.Close()
-	if st, err := f.Stat(); err == nil && (st.IsDir() || st.Mode()&0o111 == 0) {
-		return fmt.Errorf("%q is not executable", name)
-	}
 	first, _ := bufio.NewReader(f).ReadSlice('\n')
 	script, is := strings.CutPrefix(string(first), "#!")
 	words := strings.Fields(script)

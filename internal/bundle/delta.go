@@ -2,16 +2,13 @@ package bundle
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 
 	"sluice/internal/contract"
@@ -51,12 +48,15 @@ func MakeDelta(ctx context.Context, w io.Writer, old, new string) error {
 	if err := writeDelta(ctx, w, before, after); err != nil {
 		return err
 	}
-	there, like := shared(was), alike(was, is)
+	there, origins := shared(was), newOrigins(old, was)
 	for _, f := range is.Files {
 		if _, same := there[f.SHA256]; same {
 			continue
 		}
-		from := like(f)
+		from, err := origins.of(ctx, new, f)
+		if err != nil {
+			return err
+		}
 		if !affords(f.Size + from.Size) {
 			return fmt.Errorf("%q is too large to make a delta of it here", f.Path)
 		}
@@ -119,44 +119,6 @@ func shared(m contract.Manifest) map[contract.Digest]contract.File {
 		}
 	}
 	return out
-}
-
-// renamedWithin is by which part of its size a file may differ from one that it is taken for: a quarter.
-const renamedWithin = 4
-
-var digits = regexp.MustCompile(`[0-9]+`)
-
-// alike returns what finds the public file of a build that a new one is probably made from: the one with its path, or
-// else with other numbers in it, as in lib/json-1.2.jar. Or else it was renamed: then one of about its size is gone.
-func alike(was, is contract.Manifest) func(contract.File) contract.File {
-	exact, nearly := map[string]contract.File{}, map[string]contract.File{}
-	for _, f := range was.Files {
-		if public(f) {
-			exact[f.Path], nearly[digits.ReplaceAllString(f.Path, "0")] = f, f
-		}
-	}
-	left := maps.Clone(exact)
-	for _, f := range is.Files {
-		delete(left, f.Path)
-	}
-	bySize := func(a, b contract.File) int { return cmp.Or(cmp.Compare(a.Size, b.Size), cmp.Compare(a.Path, b.Path)) }
-	gone := slices.SortedFunc(maps.Values(left), bySize)
-	return func(f contract.File) contract.File {
-		if from, there := exact[f.Path]; there {
-			return from
-		}
-		if from, there := nearly[digits.ReplaceAllString(f.Path, "0")]; there {
-			return from
-		}
-		from, least := contract.File{}, f.Size/renamedWithin
-		i, _ := slices.BinarySearchFunc(gone, f, bySize)
-		for _, g := range gone[max(i-1, 0):min(i+1, len(gone))] {
-			if apart := max(g.Size-f.Size, f.Size-g.Size); apart <= least && g.Size+f.Size <= maxPatched {
-				from, least = g, apart
-			}
-		}
-		return from
-	}
 }
 
 // Patch makes a build below dir, which must exist and be empty, of the one in old and a delta of size bytes. As with
@@ -226,7 +188,7 @@ func (r *row) fill(disk *durable.Disk, old string, there map[contract.Digest]con
 		if !has {
 			return nil, fmt.Errorf("%w: the old build does not have what it is made from", ErrBad)
 		}
-		return os.Open(filepath.Join(old, filepath.FromSlash(from.Path)))
+		return durable.Open(filepath.Join(old, filepath.FromSlash(from.Path)))
 	}
 	if _, same := there[f.SHA256]; same {
 		file, err := open(f.SHA256)
@@ -234,7 +196,10 @@ func (r *row) fill(disk *durable.Disk, old string, there map[contract.Digest]con
 			return err
 		}
 		defer file.Close()
-		return unpackFile(disk, io.LimitReader(file, f.Size), dir, f)
+		if err = unpackFile(disk, io.LimitReader(file, f.Size), dir, f); errors.Is(err, ErrBad) {
+			return fmt.Errorf("%q has changed since it was installed", file.Name())
+		}
+		return err
 	}
 	head, part, err := r.next(uint64(f.Size))
 	if err != nil {

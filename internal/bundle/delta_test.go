@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 )
@@ -138,6 +140,44 @@ func TestDeltaOfATwin(t *testing.T) {
 		var delta bytes.Buffer
 		if err := MakeDelta(t.Context(), &delta, old, next); err != nil || delta.Len() > 2000 {
 			t.Errorf("%s: %d bytes, %v", changed, delta.Len(), err)
+		}
+	}
+}
+
+// Among many files of one size, each finds the one that it is made from, whatever their names are.
+func TestDeltaOfRenamedFiles(t *testing.T) {
+	const files, size = 50, 8000
+	random, was, is := rand.NewChaCha8([32]byte{}), map[string]string{}, map[string]string{}
+	data := make([]byte, size)
+	_, _ = random.Read(data)
+	for i := range files {
+		_, _ = random.Read(data[size/2:]) // all begin alike, as with a licence
+		was[fmt.Sprint("dist/", i)], is[fmt.Sprint("build/", random.Uint64())] = string(data), "new"+string(data)
+	}
+	old, _ := built(t, "1", was)
+	next, _ := built(t, "2", is)
+	var delta bytes.Buffer
+	if err := MakeDelta(t.Context(), &delta, old, next); err != nil || delta.Len() > files*300 {
+		t.Errorf("%d bytes, %v", delta.Len(), err)
+	}
+}
+
+// What has happened to the old build is not blamed on the release, and nothing waits for it.
+func TestDeltaFromADamagedBuild(t *testing.T) {
+	for want, damage := range map[string]func(string) error{
+		"is no regular file": func(path string) error { return errors.Join(os.Remove(path), unix.Mkfifo(path, 0o644)) },
+		"has changed":        func(path string) error { return os.WriteFile(path, []byte("edit"), 0) },
+	} {
+		old, _ := built(t, "1", map[string]string{"a": "same"})
+		next, info := built(t, "2", map[string]string{"a": "same"})
+		var delta bytes.Buffer
+		if err := errors.Join(MakeDelta(t.Context(), &delta, old, next), damage(filepath.Join(old, "a"))); err != nil {
+			t.Fatal(err)
+		}
+		_, err := Patch(&durable.Disk{Scratch: true}, bytes.NewReader(delta.Bytes()), int64(delta.Len()), old, t.TempDir(),
+			contract.Artifact{ManifestSHA256: info.ManifestSHA256}, "hello", "2")
+		if err == nil || errors.Is(err, ErrBad) || !strings.Contains(err.Error(), want) {
+			t.Errorf("a file that %s: %v", want, err)
 		}
 	}
 }

@@ -587,17 +587,31 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 	return data, err
 }
 
-func read(path string, limit int64) ([]byte, fs.FileInfo, error) {
+// Open opens a regular file for reading. It never waits.
+func Open(path string) (*os.File, error) {
+	f, _, err := openRegular(path)
+	return f, err
+}
+
+func openRegular(path string) (*os.File, fs.FileInfo, error) {
 	// O_NONBLOCK: whoever wrote it may have made it a FIFO, or hold a lease on it.
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOCTTY, 0)
 	if err != nil {
 		return nil, nil, err
 	}
-	defer f.Close()
 	st, err := f.Stat()
 	if err != nil || !st.Mode().IsRegular() {
-		return nil, nil, errors.Join(err, fmt.Errorf("reading %q: it is no regular file", path))
+		return nil, nil, errors.Join(err, fmt.Errorf("reading %q: it is no regular file", path), f.Close())
 	}
+	return f, st, nil
+}
+
+func read(path string, limit int64) ([]byte, fs.FileInfo, error) {
+	f, st, err := openRegular(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer f.Close()
 	data, err := ReadAll(f, limit)
 	if err == nil && int64(len(data)) > limit {
 		err = fmt.Errorf("reading %q: it is over %d bytes", path, limit)

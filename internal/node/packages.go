@@ -50,7 +50,7 @@ func PackageOf(root layout.Root, file string) string {
 
 // removing returns what dpkg did at a moment, if it removed or replaced a package; "" if not, or if nobody can tell.
 func (k Maker) removing(at time.Time) string {
-	f, err := os.Open(k.State.Root.Join(dpkgLog))
+	f, err := durable.Open(k.State.Root.Join(dpkgLog))
 	if err != nil {
 		return ""
 	}
