@@ -80,6 +80,10 @@ func (c *component) ring() { wake(c.bell) }
 func (c *component) once(ctx context.Context) error {
 	c.news.expect()
 	err := c.attend(ctx)
+	// To each new process the last refusal is news, and all that it does at first is to discard the download.
+	if err == nil && c.errand.Waits == contract.WaitRetry {
+		err = c.attend(ctx)
+	}
 	for c.haul != nil {
 		if err := c.landed(ctx, <-c.haul.done); err != nil {
 			return err

@@ -27,8 +27,11 @@ const (
 	maxBases    = 2         // releases that deltas are from
 )
 
-// errNoGain says that a delta would hardly be smaller than the bundle.
-var errNoGain = errors.New("a delta does not pay")
+// Why a delta is left out, although nothing is wrong.
+var (
+	errNoGain   = errors.New("a delta would be more than half its size")
+	errTooLarge = errors.New("it is too large for a delta")
+)
 
 // WithDeltas returns the release of a plan with deltas from what most boxes run: with one, a box downloads what has
 // changed, and not the bundle. The plan is mirrored already, and the deltas are in the store, too, when WithDeltas
@@ -45,7 +48,7 @@ func (o *Operator) WithDeltas(ctx context.Context, shown Shown, p Plan, rows []R
 		a.Deltas = nil
 		for _, from := range bases(shown.Pointer, r.Version, rows) {
 			b, there := from.Artifacts[platform]
-			if !there || b.ManifestSHA256 == a.ManifestSHA256 {
+			if !there || a.Size < minForDelta || b.ManifestSHA256 == a.ManifestSHA256 {
 				continue
 			}
 			i := slices.IndexFunc(known, func(d contract.Delta) bool { return d.FromManifestSHA256 == b.ManifestSHA256 })
@@ -61,7 +64,10 @@ func (o *Operator) WithDeltas(ctx context.Context, shown Shown, p Plan, rows []R
 				a.Deltas = append(a.Deltas, d)
 				o.Tell(fmt.Sprintf("Boxes on %s download %s of %s %s, and not %s.", from.Version, humanize.IBytes(uint64(d.Size)),
 					p.Component, r.Version, humanize.IBytes(uint64(a.Size))))
-			case !errors.Is(err, errNoGain):
+			case errors.Is(err, errNoGain), errors.Is(err, errTooLarge):
+				o.Tell(fmt.Sprintf("Boxes on %s download the whole bundle of %s %s: %s.", from.Version, p.Component, r.Version,
+					err))
+			default:
 				o.Tell(fmt.Sprintf("warning: boxes on %s download the whole bundle of %s %s: %s", from.Version, p.Component,
 					r.Version, err))
 			}
@@ -94,8 +100,8 @@ func bases(p contract.Pointer, next contract.Version, rows []Row) []contract.Rel
 func (o *Operator) delta(ctx context.Context, p Plan, platform contract.Platform, from contract.Version,
 	old contract.Artifact) (d contract.Delta, _ error) {
 	a := p.Release.Artifacts[platform]
-	if a.Size < minForDelta || a.TarSize+old.TarSize > maxForDelta {
-		return d, errNoGain
+	if a.TarSize+old.TarSize > maxForDelta {
+		return d, errTooLarge
 	}
 	dir, err := os.MkdirTemp("", "sluice-delta-")
 	if err != nil {

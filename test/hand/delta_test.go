@@ -1,6 +1,7 @@
 package hand
 
 import (
+	"crypto/rand"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -89,13 +90,24 @@ func TestDelta(t *testing.T) {
 	}
 
 	// The disk has changed what it is from.
-	big("4")
+	a = big("4")
 	w.must(os.WriteFile(filepath.Join(w.state().Set("3"), "share/data"), []byte("damaged"), 0o644))
 	w.step("fetch once", 0, "")
 	w.step("verify", outcome.ExitDeferred, "the whole bundle is needed")
 	w.step("fetch once", 0, "")
-	w.step("verify", 0, "")
-	w.step("stage", 0, "")
+	if n := brought(); n != a.Deltas[0].Size+a.Size {
+		t.Errorf("%d bytes were downloaded, and not the delta and then the bundle", n)
+	}
+	w.step("verify", 0, "verified")
+
+	// A release has nothing in common with what the box runs.
+	noise := make([]byte, 1<<20)
+	_, _ = rand.Read(noise)
+	w.write("edge-5/share/noise", string(noise), 0o644)
+	said := w.ok("sluice", "update", "-yes", "-file", w.bundle("5", script("5")))
+	if !strings.Contains(said, "Boxes on 3 download the whole bundle of edge 5: a delta would be") {
+		t.Errorf("the operator is not told why there is no delta:\n%s", said)
+	}
 }
 
 func TestDeltaByHand(t *testing.T) {
