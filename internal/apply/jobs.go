@@ -96,14 +96,20 @@ func (j *judge) canStart(ctx context.Context, u systemd.Unit) error {
 			return fmt.Errorf("there is no user %q", user)
 		}
 	}
-	return j.program(u.Exec)
+	return j.program(u.Exec, 0)
 }
 
 // noEntry is the exit status of getent(1) for a name that no database has.
 const noEntry = 2
 
-// program says why a program can't be run.
-func (j *judge) program(name string) error {
+// maxScripts is how many scripts may run one another: the first, and four interpreters (execve(2)).
+const maxScripts = 5
+
+// program says why a program can't be run. So many scripts have led to it.
+func (j *judge) program(name string, scripts int) error {
+	if scripts > maxScripts {
+		return errors.New("too many interpreters are scripts themselves")
+	}
 	if name == "" || node.Hidden(name) {
 		return nil
 	}
@@ -125,7 +131,7 @@ func (j *judge) program(name string) error {
 	if !is || len(words) == 0 || !path.IsAbs(words[0]) {
 		return nil
 	}
-	if err := j.program(words[0]); err != nil {
+	if err := j.program(words[0], scripts+1); err != nil {
 		return fmt.Errorf("%q needs it to run: %w", name, err)
 	}
 	return nil
