@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -182,7 +181,7 @@ type row struct {
 // fill makes one file of the new build below dir. It is one of there, which the build in old has, or the next delta
 // makes it.
 func (r *row) fill(disk *durable.Disk, old string, there map[contract.Digest]contract.File, dir string,
-	f contract.File) error {
+	f contract.File) (failed error) {
 	open := func(digest contract.Digest) (*os.File, error) {
 		from, has := there[digest]
 		if !has {
@@ -196,10 +195,7 @@ func (r *row) fill(disk *durable.Disk, old string, there map[contract.Digest]con
 			return err
 		}
 		defer file.Close()
-		if err = unpackFile(disk, io.LimitReader(file, f.Size), dir, f); errors.Is(err, ErrBad) {
-			return fmt.Errorf("%q has changed since it was installed", file.Name())
-		}
-		return err
+		return blame(unpackFile(disk, io.LimitReader(file, f.Size), dir, f), file, there[f.SHA256])
 	}
 	head, part, err := r.next(uint64(f.Size))
 	if err != nil {
@@ -207,17 +203,30 @@ func (r *row) fill(disk *durable.Disk, old string, there map[contract.Digest]con
 	}
 	var base io.ReaderAt = bytes.NewReader(nil)
 	if head.OldSize > 0 {
-		file, err := open(contract.Digest(hex.EncodeToString(head.Old[:])))
+		digest := contract.Digest(hex.EncodeToString(head.Old[:]))
+		file, err := open(digest)
 		if err != nil {
 			return err
 		}
 		defer file.Close()
+		defer func() { failed = blame(failed, file, there[digest]) }()
 		base = file
 	}
 	out, in := io.Pipe()
 	defer out.Close()
 	go func() { in.CloseWithError(refdiff.Apply(base, part, head.Length(), in)) }()
 	return unpackFile(disk, out, dir, f) // which compares the digest
+}
+
+// blame replaces an error by its cause, if that is an old file which is no longer as its manifest lists it.
+func blame(failed error, old *os.File, listed contract.File) error {
+	if failed == nil {
+		return nil
+	}
+	if digest, _, err := contract.SumOf(io.NewSectionReader(old, 0, listed.Size)); err == nil && digest != listed.SHA256 {
+		return fmt.Errorf("%q has changed since it was installed", old.Name())
+	}
+	return failed
 }
 
 // next returns the next delta. What it makes may have most bytes.

@@ -168,16 +168,19 @@ func TestDeltaFromADamagedBuild(t *testing.T) {
 		"is no regular file": func(path string) error { return errors.Join(os.Remove(path), unix.Mkfifo(path, 0o644)) },
 		"has changed":        func(path string) error { return os.WriteFile(path, []byte("edit"), 0) },
 	} {
-		old, _ := built(t, "1", map[string]string{"a": "same"})
-		next, info := built(t, "2", map[string]string{"a": "same"})
-		var delta bytes.Buffer
-		if err := errors.Join(MakeDelta(t.Context(), &delta, old, next), damage(filepath.Join(old, "a"))); err != nil {
-			t.Fatal(err)
-		}
-		_, err := Patch(&durable.Disk{Scratch: true}, bytes.NewReader(delta.Bytes()), int64(delta.Len()), old, t.TempDir(),
-			contract.Artifact{ManifestSHA256: info.ManifestSHA256}, "hello", "2")
-		if err == nil || errors.Is(err, ErrBad) || !strings.Contains(err.Error(), want) {
-			t.Errorf("a file that %s: %v", want, err)
+		for _, more := range []string{"", "more"} {
+			text := strings.Repeat("the same ", 100)
+			old, _ := built(t, "1", map[string]string{"a": text})
+			next, info := built(t, "2", map[string]string{"a": text + more})
+			var delta bytes.Buffer
+			if err := errors.Join(MakeDelta(t.Context(), &delta, old, next), damage(filepath.Join(old, "a"))); err != nil {
+				t.Fatal(err)
+			}
+			_, err := Patch(&durable.Disk{Scratch: true}, bytes.NewReader(delta.Bytes()), int64(delta.Len()), old, t.TempDir(),
+				contract.Artifact{ManifestSHA256: info.ManifestSHA256}, "hello", "2")
+			if err == nil || errors.Is(err, ErrBad) || !strings.Contains(err.Error(), want) {
+				t.Errorf("a file that %s: %v", want, err)
+			}
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 const (
 	sketchSize = 64 // hashes that stand for a file
 	maxHolders = 16 // files that are noted for one hash
-	minScore   = 32 // of an origin: two hashes that only it has, or half of those that all have
+	minScore   = 32 // points that an origin needs. A hash has maxHolders points, which its holders share
 )
 
 // origins finds the public file of an old build that a new file is best made from: the one with its path, or else the

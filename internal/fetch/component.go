@@ -80,7 +80,8 @@ func (c *component) ring() { wake(c.bell) }
 func (c *component) once(ctx context.Context) error {
 	c.news.expect()
 	err := c.attend(ctx)
-	// To each new process the last refusal is news, and all that it does at first is to discard the download.
+	// A new process takes the last refusal for news, and only discards the download. Its second look tries again at once,
+	// because it knows no Errand.World yet.
 	if err == nil && c.errand.Waits == contract.WaitRetry {
 		err = c.attend(ctx)
 	}

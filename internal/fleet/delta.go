@@ -56,19 +56,22 @@ func (o *Operator) WithDeltas(ctx context.Context, shown Shown, p Plan, rows []R
 				a.Deltas = append(a.Deltas, known[i])
 				continue
 			}
+			on := string(from.Version)
+			if len(r.Artifacts) > 1 {
+				on += fmt.Sprintf(" (%s)", platform)
+			}
 			d, err := o.delta(ctx, p, platform, from.Version, b)
 			switch {
 			case ctx.Err() != nil: // somebody has stopped the command: nothing is promoted
 				return p.Release
 			case err == nil:
 				a.Deltas = append(a.Deltas, d)
-				o.Tell(fmt.Sprintf("Boxes on %s download %s of %s %s, and not %s.", from.Version, humanize.IBytes(uint64(d.Size)),
+				o.Tell(fmt.Sprintf("Boxes on %s download %s of %s %s, and not %s.", on, humanize.IBytes(uint64(d.Size)),
 					p.Component, r.Version, humanize.IBytes(uint64(a.Size))))
 			case errors.Is(err, errNoGain), errors.Is(err, errTooLarge):
-				o.Tell(fmt.Sprintf("Boxes on %s download the whole bundle of %s %s: %s.", from.Version, p.Component, r.Version,
-					err))
+				o.Tell(fmt.Sprintf("Boxes on %s download the whole bundle of %s %s: %s.", on, p.Component, r.Version, err))
 			default:
-				o.Tell(fmt.Sprintf("warning: boxes on %s download the whole bundle of %s %s: %s", from.Version, p.Component,
+				o.Tell(fmt.Sprintf("warning: boxes on %s download the whole bundle of %s %s: %s", on, p.Component,
 					r.Version, err))
 			}
 		}

@@ -819,8 +819,7 @@ func TestAdvice(t *testing.T) {
 		"the operator can't read": {Row{State: Unreadable, Reason: unreadable(store.ErrDenied)}, "store",
 			"look again. If this lasts, check your own connection to the store, and your credentials"},
 		"the operator sees an old pointer": {Row{State: Unreadable, Reason: "replay: x"}, "replay",
-			"look again: a replica may lag. If this lasts, find out who restored an old state of the store. To promote " +
-				"over an old pointer, run 'sluice update' with -replace"},
+			"what the reason says. If this lasts, find out who restored an old state of the store"},
 		"a unit is not armed": {Row{State: Current, Reason: "arm: x"}, "arm", "look at that unit on the box"},
 		"a service does not stop": {Row{State: Rolling, Reason: "slow: converging", WaitsFor: []string{"a.service"}},
 			"slow", "if this lasts, run 'systemctl status a.service' on the box. If a service does not stop, end it with " +

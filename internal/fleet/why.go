@@ -153,14 +153,13 @@ var explanations = map[outcome.Word]Explanation{
 	outcome.Interrupted: {"a power loss or a kill stopped the update", "nothing: the box tries three times"},
 }
 
-// unread explains the codes of an unreadable row that mean something else than from a box: here it is the operator's
-// machine that failed to read, or refused.
+// unread has the codes that differ for an unreadable row. There the operator's machine has failed or refused, not the
+// box.
 var unread = map[outcome.Word]Explanation{
 	outcome.Store: {"this machine could not read the store, so it can't tell how the box is",
 		"look again. If this lasts, check your own connection to the store, and your credentials"},
 	outcome.Replay: {"the store shows something older than this machine has seen",
-		"look again: a replica may lag. If this lasts, find out who restored an old state of the store. To promote " +
-			"over an old pointer, run 'sluice update' with -replace"},
+		"what the reason says. If this lasts, find out who restored an old state of the store"},
 }
 
 // Code is the stable word that a row's reason begins with. The reason for a rollback
