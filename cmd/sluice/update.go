@@ -59,7 +59,7 @@ func update() *ffcli.Command {
 	u.rollFlags()
 	set.BoolVar(&u.urgent, "now", false, nowHelp+". No deltas are made")
 	set.BoolVar(&u.replace, "replace", false,
-		"if the channel's pointer is forged, or an old one that was put back, replace it by a new one without history")
+		"if the channel's pointer has no trusted signature, or is a replay, replace it by a new one without history")
 	return &ffcli.Command{Name: "update", ShortHelp: "promote a release",
 		ShortUsage: "sluice update [COMPONENT] [-version V | -file BUNDLE] [-channel stable] [-spread 5m | -now] " +
 			"[-expires 14d] [-plan] [-wait] [-halt-after N]\n  sluice update COMPONENT -from canary [-min-age 72h]",
