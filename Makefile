@@ -23,7 +23,7 @@ export CGO_ENABLED := 0
 # For packages/install.
 export GO VERSION SOURCE_DATE_EPOCH MAINTAINER DESTDIR PREFIX OUT SLUICE BUNDLES
 
-.PHONY: build pipeline packages check test powercut demo reproduce lint vuln fuzz bench install clean need-root
+.PHONY: build pipeline packages check test exhaustive powercut demo reproduce lint vuln fuzz bench install clean need-root
 
 build: ## the programs, into bin/
 	$(GO) build -trimpath -buildvcs=false -ldflags "$(LDFLAGS)" -o $(OUT)/ ./cmd/...
@@ -43,8 +43,11 @@ packages: ## .deb and .rpm of the command and of the door, for each of ARCHES, i
 check: ## what needs neither root nor a box, in under a minute
 	test/run check
 
-test: need-root ## everything; installs what is missing
+test: need-root ## every test, with a sample of the largest tables; installs what is missing
 	test/run test
+
+exhaustive: need-root ## the same, with every row of those tables
+	test/run exhaustive
 
 powercut: need-root ## the power cut at every point of every roll, on ext4 and xfs
 	test/run powercut
