@@ -3,7 +3,9 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 # sudo's PATH lacks Go's default folder.
 GO ?= $(or $(shell command -v go),/usr/local/go/bin/go)
-VERSION ?= 0.1.0
+# The version and the time of this commit. Who gives VERSION needs no warning that there is none.
+COMMIT := $(shell packages/version $(if $(VERSION),2>/dev/null))
+VERSION ?= $(word 1,$(COMMIT))
 MAINTAINER := The Sluice Authors <sluice@example.com>
 PLATFORM := $(shell $(GO) env GOOS 2>/dev/null)-$(shell $(GO) env GOARCH 2>/dev/null)
 DESTDIR ?=
@@ -16,8 +18,8 @@ SLUICE ?= $(OUT)/sluice
 BUNDLE := sluice_$(VERSION)_$(PLATFORM).tar.zst
 # The bundles that `make install` installs. An operator may have boxes of several platforms.
 BUNDLES ?= $(OUT)/$(BUNDLE)
-# A box whose clock is before this date has no clock. git archive writes it into .source-date; a clone has it in its log.
-SOURCE_DATE_EPOCH ?= $(or $(filter-out $$%,$(shell cat .source-date)),$(shell git log -1 --format=%ct 2>/dev/null),0)
+# A box whose clock is before this date has no clock.
+SOURCE_DATE_EPOCH ?= $(word 2,$(COMMIT))
 LDFLAGS := -s -w -X sluice/internal/program.Version=$(VERSION) -X sluice/internal/program.Date=$(SOURCE_DATE_EPOCH)
 export CGO_ENABLED := 0
 # For packages/install.
@@ -29,7 +31,7 @@ build: ## the programs, into bin/
 	$(GO) build -trimpath -buildvcs=false -ldflags "$(LDFLAGS)" -o $(OUT)/ ./cmd/...
 
 pipeline: build ## the component sluice, as a bundle in bin/
-	rm -rf $(OUT)/pipeline
+	rm -rf $(OUT)/pipeline $(OUT)/sluice_*_$(PLATFORM).tar.zst
 	install -D -t $(OUT)/pipeline/bin $(PROGRAMS:%=$(OUT)/%) $(OUT)/sluice
 	install -D -m 0644 -t $(OUT)/pipeline/units units/sluice-*
 	for d in sysusers.d tmpfiles.d; do install -D -m 0644 -t $(OUT)/pipeline/$$d units/$$d/*; done

@@ -162,7 +162,7 @@ func TestBrokenPipelines(t *testing.T) {
 						!strings.Contains(r.Reason, name) {
 						t.Errorf("the reason is %s", r.Reason)
 					}
-					f.onePipeline(t, "0.1.0", fmt.Sprint(n))
+					f.onePipeline(t, builtVersion(t), fmt.Sprint(n))
 				})
 			}
 		})
@@ -184,7 +184,7 @@ func TestTrialIsPutBack(t *testing.T) {
 	must[contract.Result](t)(f.Ended(ctx, p, outcome.Applied))
 	state := f.State(layout.Pipeline)
 	trial, ok, err := record.Load[contract.Trial](state, layout.Trial)
-	if !ok || trial.Version != "broken" || trial.Prior != "0.1.0" {
+	if !ok || trial.Version != "broken" || string(trial.Prior) != builtVersion(t) {
 		t.Fatalf("%+v, %v", trial, err)
 	}
 	if out := must[string](t)(f.Sluice(ctx, "box", "-json")); !strings.Contains(out, "trial") {
@@ -198,7 +198,7 @@ func TestTrialIsPutBack(t *testing.T) {
 	if r.Word() != outcome.Gate || !strings.Contains(r.Reason, "did not bring a request to its end") {
 		t.Errorf("the reason is %s", r.Reason)
 	}
-	f.onePipeline(t, "0.1.0", "1")
+	f.onePipeline(t, builtVersion(t), "1")
 	if f.there(layout.Trial, layout.Pipeline) || f.there(layout.Prior, layout.Pipeline) {
 		t.Error("it is still on trial")
 	}
@@ -250,7 +250,7 @@ func TestBrokenUnitsOfAPipeline(t *testing.T) {
 			_, _ = f.Exec(ctx, "systemctl", "start", "sluice-heal.service")
 			must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
 			_, _ = f.Exec(ctx, "systemctl", "start", "sluice-heal.service") // and once more, for what is left
-			f.onePipeline(t, "0.1.0", version)
+			f.onePipeline(t, builtVersion(t), version)
 		})
 	}
 }
