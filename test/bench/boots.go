@@ -9,6 +9,10 @@ import (
 	"sluice/test/box"
 )
 
+const bootsMethod = `
+The box is a container whose disk is in memory. The time is systemd's, from its start until it has nothing left to
+start: it has no firmware and no kernel in it. The services only sleep.`
+
 // boots measures how long a box takes to boot: until its service manager has nothing left to start.
 func boots(ctx context.Context, b bench, t *table) (err error) {
 	t.title, t.head = "Booting, ms", []string{"", "median"}

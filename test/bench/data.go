@@ -15,6 +15,10 @@ import (
 	"sluice/internal/layout"
 )
 
+const dataMethod = `
+One run each, on a loop device. A hundredth of the data changes after the first copy. No service runs: "service away"
+is the time of the second copy, for which a roll stops it. The time of cp -a includes a sync.`
+
 // keepData measures how long a service is away while its data is kept, beside `cp -a` of the same, for which it would
 // have to be stopped too. A hundredth of the data changes while the first copy is made.
 func keepData(ctx context.Context, _ bench, t *table) error {

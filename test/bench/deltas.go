@@ -31,13 +31,16 @@ var differs = []differ{
 // deltaRounds is how often each delta is made, at most: some take minutes.
 const deltaRounds = 3
 
+const deltasMethod = `
+Two releases of each, built alike and stripped; postgres as Debian ships it. These are deltas of the program alone:
+that of a bundle also has the manifest. For casync, what counts is the chunks that the old program does not have, and
+the index. Each command runs at most three times, with its files in memory. In brackets is how many of the seconds a
+processor worked: if others use the machine, only that can be compared. MiB are the median of each run's peak memory.`
+
 // deltas measures how large deltas between two builds of a program are, and what it takes to make and to use them. It
 // works in memory, so that the disk does not count.
 func deltas(ctx context.Context, b bench, t *table) error {
 	t.title = "Deltas between two builds of a program"
-	t.note = `Two releases of each, built alike and stripped; postgres as Debian ships it. For casync, what counts is the
-chunks that the old program does not have, and the index. In brackets is how many of the seconds a processor worked:
-if others use the machine, only that can be compared. MiB are the most memory that the command had.`
 	t.head = []string{"", "bytes", "make, s", "MiB", "rebuild, s", "MiB"}
 	get := exec.CommandContext(ctx, "test/run", "pairs")
 	get.Stderr = os.Stderr

@@ -17,12 +17,15 @@ import (
 	"sluice/test/box"
 )
 
+const disksMethod = `
+Five files, with /opt and /data on one loop device. A box also keeps the build before; dpkg does not. What a roll
+writes includes its download: here the whole bundle, of 12.5 MiB. dpkg's package is on another disk. What is kept is
+one reading, after the last update.`
+
 // disks measures how much an update writes to a disk, and how much room the software takes after it. The peer is
 // `dpkg -i` of the same files.
 func disks(ctx context.Context, b bench, t *table) error {
 	t.title = "What an update of 25 MiB costs the disk, MiB"
-	t.note = "Five files, with /opt and /data on one disk. A box also keeps the build before; dpkg does not.\n" +
-		"What a roll writes includes its download: here the whole bundle, of 12.5 MiB. dpkg's package is on another disk."
 	t.head = []string{"", "a roll writes", "the box keeps", "dpkg -i writes", "and keeps"}
 	return errors.Join(b.onDisk(ctx, t, "ext4"), b.onDisk(ctx, t, "xfs"))
 }

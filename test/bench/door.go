@@ -35,12 +35,18 @@ const (
 	openFiles = waiting + 1_000 // that a process must be able to have
 )
 
+const doorMethod = `
+The clients are connections of one process, over loopback, on the same processors as the server. They are not boxes. At
+the door they wait for a promote. nginx is stopped while they ask for a file of the same size, and is timed from when
+it continues. A run ends when the last client has something to read. KiB are one reading: how much the server's
+resident memory has grown, without the kernel's buffers.`
+
 // door measures how long it takes until the last of many boxes that wait at a door hears of a promote. The peer answers
 // as many requests for a file of the same size. They lie there when it wakes up: so its clients cost nothing, either.
 func door(ctx context.Context, b bench, t *table) (err error) {
 	t.title = fmt.Sprintf("%d clients over TLS get the same small answer", waiting)
-	t.head = []string{"", "ms until the last has it", "at most", "ms that the server works", "and the clients",
-		"KiB a client"}
+	t.head = []string{"", "median ms until the last has it", "worst run", "ms that the server works",
+		"and the clients", "KiB a client"}
 	var limit unix.Rlimit // Go has raised the soft one
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		return err

@@ -17,6 +17,10 @@ const (
 	settled = time.Minute // before that: what has just happened keeps a box busy for a while
 )
 
+const idleMethod = `
+One run, which begins a minute after the last change. So fetch still asks a folder or S3 every 2 s. It runs without the
+rest of a box, and S3 is a stand-in on loopback. MiB are the resident memory at the end.`
+
 // idle measures what it costs to keep a box that has nothing to do: the service that watches one with three components
 // of twenty nodes each, and the one that waits for promotes.
 func idle(ctx context.Context, b bench, t *table) error {

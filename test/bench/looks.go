@@ -26,12 +26,15 @@ import (
 // far is how long a bucket in another data centre takes to answer.
 const far = 20 * time.Millisecond
 
+const looksMethod = `
+The fleet is simulated: heartbeats of boxes with three components each, in a stand-in for a bucket that delays each
+answer. It has no TLS, and runs on the same processors. update ends at its question (-plan). MiB are the most memory
+that any run of these commands had.`
+
 // looks measures how long an operator waits for the state of a fleet whose bucket is far away.
 func looks(ctx context.Context, b bench, t *table) error {
 	t.title = fmt.Sprintf("Looking at a fleet whose bucket is %s away: ms, and how many of them a processor works", far)
 	t.head = []string{"", "status, first", "again", "update, first", "again", "why BOX", "MiB"}
-	t.note = "Each box has three components. The bucket is a stand-in without TLS, which runs on the same processors.\n" +
-		"MiB are the most memory that one of the commands had."
 	for _, boxes := range []int{10, 1_000, 10_000, 100_000} {
 		if err := look(ctx, b, t, boxes); err != nil {
 			return err

@@ -1,6 +1,5 @@
 // Bench measures Sluice beside its peers, on one machine and in the same run, and prints Markdown. With -o it also
-// writes a page of all that, with plots. Each part has a file of its own, which says how it measures. Figures are
-// medians.
+// writes a page of all that, with plots. Each part has a file of its own, which says how it measures.
 package main
 
 import (
@@ -30,11 +29,11 @@ type bench struct {
 
 // A table is what one part has found. Its first column says what was measured.
 type table struct {
-	title string
-	note  string // what a reader must know of how it was measured
-	head  []string
-	rows  [][]string
-	plots []bars
+	title  string
+	method string
+	head   []string
+	rows   [][]string
+	plots  []bars
 }
 
 func (t *table) add(cells ...any) {
@@ -62,10 +61,7 @@ func (t *table) print(w io.Writer) {
 		}
 		fmt.Fprintln(w, "|")
 	}
-	fmt.Fprintf(w, "\n## %s\n\n", t.title)
-	if t.note != "" {
-		fmt.Fprintf(w, "%s\n\n", t.note)
-	}
+	fmt.Fprintf(w, "\n## %s\n%s\n\n", t.title, t.method)
 	line(t.head)
 	rule := []string{strings.Repeat("-", widths[0])}
 	for _, width := range widths[1:] {
@@ -79,12 +75,23 @@ func (t *table) print(w io.Writer) {
 
 // A part measures one thing, and adds what it finds to its table.
 type part struct {
-	name string
-	run  func(context.Context, bench, *table) error
+	name   string
+	method string // how its figures are got, for the reader of the page; it begins with a line break
+	run    func(context.Context, bench, *table) error
 }
 
-var parts = []part{{"rolls", rolls}, {"disks", disks}, {"restarts", restarts}, {"deltas", deltas}, {"noticed", noticed},
-	{"door", door}, {"looks", looks}, {"idle", idle}, {"boots", boots}, {"data", keepData}}
+var parts = []part{
+	{"rolls", rollsMethod, rolls},
+	{"disks", disksMethod, disks},
+	{"restarts", restartsMethod, restarts},
+	{"deltas", deltasMethod, deltas},
+	{"noticed", noticedMethod, noticed},
+	{"door", doorMethod, door},
+	{"looks", looksMethod, looks},
+	{"idle", idleMethod, idle},
+	{"boots", bootsMethod, boots},
+	{"data", dataMethod, keepData},
+}
 
 func main() {
 	var b bench
@@ -118,7 +125,7 @@ func main() {
 
 // measure runs the parts with these names, or all. One that fails does not hold up the others.
 func measure(ctx context.Context, b bench, names []string) (failed error) {
-	all, err := open(b.out)
+	all, err := open(b.out, b.rounds)
 	if err != nil {
 		return err
 	}
@@ -126,7 +133,7 @@ func measure(ctx context.Context, b bench, names []string) (failed error) {
 		if len(names) > 0 && !slices.Contains(names, p.name) || ctx.Err() != nil {
 			continue
 		}
-		var t table
+		t := table{method: p.method}
 		if err := p.run(ctx, b, &t); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", p.name, err))
 			continue

@@ -15,10 +15,16 @@ import (
 	"sluice/test/bucket"
 )
 
+const noticedMethod = `
+Only fetch runs, on this machine, and the bundle has a few bytes. S3 is a stand-in on loopback. A box asks a folder or
+S3 every 2 s, and the promote comes at a random moment: the difference between these two rows is chance. A box whose
+store has been quiet for hours asks [less often](boxes.md#keys-of-boxconf).`
+
 // noticed measures the time from a promote until a box has its release, and asks root's programs to install it. The
 // bundle is small, and the bucket near.
 func noticed(ctx context.Context, b bench, t *table) error {
-	t.title, t.head = "From a promote until a box has the release: ms", []string{"", "median", "most"}
+	t.title = "From a promote until a box has the release: ms"
+	t.head = []string{"", "median", "worst run"}
 	return b.ways(ctx, func(all []way) error {
 		for k, w := range all {
 			var took []time.Duration

@@ -23,9 +23,9 @@ type page struct {
 // begins is what stands before the text of a part, where no reader sees it.
 const begins = "\n<!-- %s -->\n"
 
-// open reads the page in a folder. What is there from another day or machine does not count.
-func open(folder string) (*page, error) {
-	head, err := about()
+// open reads the page in a folder. What is there from another day, machine or number of rounds does not count.
+func open(folder string, rounds int) (*page, error) {
+	head, err := about(rounds)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (p *page) write(name, text string) error {
 }
 
 // about returns the beginning of the page: what its tables were measured on.
-func about() (string, error) {
+func about(rounds int) (string, error) {
 	cpu, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {
 		return "", err
@@ -74,12 +74,14 @@ func about() (string, error) {
 	}
 	return fmt.Sprintf(`# Benchmarks
 
-Sluice beside its peers, on one machine and one day. Figures are medians. The [glossary](glossary.md) has the words.
+Sluice beside its peers, on one machine and one day. Unless its section says otherwise, a figure is the median of %d
+runs, and so no upper bound. The [glossary](glossary.md) has the words.
+
 `+"`sudo make bench`"+` measures it again, and writes this page. This is what it wrote on %s:
 
     %s, %s, %d cores, %d GiB of memory
     %s, Linux %s, %s
-`, time.Now().Format("2 January 2006"), strings.TrimSpace(model), runtime.GOARCH, runtime.NumCPU(),
+`, rounds, time.Now().Format("2 January 2006"), strings.TrimSpace(model), runtime.GOARCH, runtime.NumCPU(),
 		(memory.Totalram*uint64(memory.Unit)+1<<29)>>30, name, unix.ByteSliceToString(kernel.Release[:]),
 		runtime.Version()), nil
 }

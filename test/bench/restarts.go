@@ -11,6 +11,11 @@ import (
 	"sluice/test/box"
 )
 
+const restartsMethod = `
+One client asks without a pause, one request at a time. In the roll, a socket unit holds the port, and the soak lasts
+one millisecond. In the restart, the same program listens by itself. So this compares a service with a socket unit to
+one without. Lost requests are the median for one move, and not the most.`
+
 // restarts measures what a client that never pauses loses while a service is moved to another version. The peer is a
 // plain `systemctl restart` of the same program that listens by itself, as a package's maintainer script does it.
 func restarts(ctx context.Context, b bench, t *table) error {

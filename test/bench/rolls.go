@@ -15,15 +15,25 @@ import (
 	"sluice/test/box"
 )
 
-// slowFlush is what a flush takes on a cheap disk.
+// slowFlush is what a flush is assumed to take on a slow disk.
 const slowFlush = 50 * time.Millisecond
+
+const rollsMethod = `
+The box is a container whose disk is in memory, so a flush costs nothing there. A roll is timed from the end of its
+download, with a soak of 1 ms in place of the default. dpkg installs the same files and restarts the same services.
+Flushes are the calls of fsync, fdatasync, syncfs, sync, sync_file_range and msync.
+
+**The columns "computed" are not measured**: they are time + flushes × 50 ms, a model of a slow disk. It gives every
+call the same price, whether it flushes one small file or, as syncfs does, a whole build. dpkg runs with
+--force-unsafe-io, so its one call for each file only starts the write, and does not wait. By default, dpkg also calls
+fsync for each file, after it has started all writes. On a real disk, it may take far less than the model says.`
 
 // rolls measures a roll, from the moment at which its bundle is there until the box has recorded that it works. The
 // peer is `dpkg -i` of the same files, whose scripts restart the same services. The box is in memory, so what its disk
 // would take is counted.
 func rolls(ctx context.Context, b bench, t *table) error {
 	t.title = "From downloaded to working"
-	t.head = []string{"", "a roll, ms", "flushes", "with 50 ms each", "dpkg -i, ms", "flushes", "with 50 ms each"}
+	t.head = []string{"", "a roll, ms", "flushes", "computed, ms", "dpkg -i, ms", "flushes", "computed, ms"}
 	return b.aBox(ctx, "small=stable,many=stable,large=stable", func(f *box.Fleet) error {
 		for _, load := range []struct {
 			name, text      string
@@ -174,7 +184,8 @@ func install(ctx context.Context, f *box.Fleet, dir, name, version string) (m mo
 		return m, err
 	}
 	began := time.Now()
-	_, err = f.Exec(ctx, "dpkg", "-i", dir+".deb")
+	// Some machines set this option in dpkg.cfg.d. Without it, each file would count three times.
+	_, err = f.Exec(ctx, "dpkg", "--force-unsafe-io", "-i", dir+".deb")
 	m.took = time.Since(began)
 	return m, errors.Join(err, counted(&m.flushes))
 }
@@ -182,7 +193,7 @@ func install(ctx context.Context, f *box.Fleet, dir, name, version string) (m mo
 // tracing is where the kernel counts.
 const tracing = "/sys/kernel/tracing/instances"
 
-// countFlushes begins to count how often programs with these names wait for a disk. What it returns ends that.
+// countFlushes begins to count how often programs with these names ask for a flush. What it returns ends that.
 func countFlushes(names string) (func(*int) error, error) {
 	dir := filepath.Join(tracing, fmt.Sprintf("sluice-bench-%d", os.Getpid()))
 	if err := os.Mkdir(dir, 0o755); err != nil {
