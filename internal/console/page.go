@@ -30,7 +30,7 @@ import (
 
 const (
 	maxForm  = 16 << 10        // bytes, without a file
-	lookTime = 2 * time.Minute // the first look at 10,000 boxes takes seconds, and a minute on a busy machine
+	lookTime = 2 * time.Minute // the first look at a large fleet is slow, above all on a busy machine
 	keepLook = 2 * time.Second // for which all who may see the same see the same look
 	maxLooks = 6               // at the same time
 

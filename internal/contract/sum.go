@@ -26,7 +26,7 @@ const chunk = 256 << 10
 var chunks = sync.Pool{New: func() any { return new([chunk]byte) }}
 
 // CopySum copies all that r has left to w, and returns the digest and the size of what it has read. Each chunk is
-// hashed while it is written and the next one is read, which a second processor makes nearly twice as fast.
+// hashed while it is written and the next one is read, so that a second processor can share the work.
 func CopySum(w io.Writer, r io.Reader) (Digest, int64, error) {
 	hash, size := sha256.New(), int64(0)
 	now, next := chunks.Get().(*[chunk]byte), chunks.Get().(*[chunk]byte)
