@@ -69,6 +69,7 @@ func initialize() *ffcli.Command {
 			"promotes the programs that every box needs. Run init again to change the deployment file, or after the keys\n" +
 			"have changed. On another machine, use 'sluice join' instead.",
 		Exec: program.Alone(func(ctx context.Context) error {
+			a.formerInit(key, out)
 			// First, so that no deployment is begun that could not be finished.
 			if err := cmp.Or(fleet.OutsideSource(*out), nameable(*out)); *out != "" && err != nil {
 				return err
@@ -193,7 +194,7 @@ func firstPromotes(ctx context.Context, s store.Store, h *fleet.Home, key string
 		return nil, false, err
 	}
 	begun := !box.PromotedAt.IsZero()
-	if begun && len(follow) > 0 && !maps.Equal(follow.Components(), setup.For("").Components()) {
+	if begun && len(follow) > 0 && !maps.Equal(withPipeline(follow), withPipeline(setup.For(""))) {
 		return nil, false, outcome.Usage("boxes follow something else already: change that with 'sluice set'")
 	}
 	pipeline, err := op.Look(ctx, contract.Target{Component: layout.Pipeline, Channel: kind})
@@ -233,6 +234,13 @@ func firstPromotes(ctx context.Context, s store.Store, h *fleet.Home, key string
 	}
 	// Whoever gets the deployment file from now on knows that there is a setup: nobody can remove it unnoticed.
 	return setup, able, fleet.Renew(ctx, s, h, h.Deployment)
+}
+
+// withPipeline returns the channel of each component of a section. All boxes follow the pipeline, named or not.
+func withPipeline(section contract.Section) map[contract.Component]contract.Channel {
+	channels := section.Components()
+	channels[layout.Pipeline] = cmp.Or(channels[layout.Pipeline], defaultChannel)
+	return channels
 }
 
 // enclosed returns the bundles of Sluice that were installed together with this command, one for each

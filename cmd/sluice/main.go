@@ -18,7 +18,8 @@ func main() {
 	// The command reads the heartbeats of thousands of boxes, prints some lines and ends. So it may use more memory, and
 	// spend less time on freeing it.
 	debug.SetGCPercent(400)
-	// `sluice router update` is `sluice update router`. No component has the name of a verb.
+	// `sluice router update` is `sluice update router`. A component may have the name of a verb that is not reserved:
+	// then this spelling wins, so `sluice migrate update` is about a component.
 	if a := os.Args; len(a) > 2 && takesComponent[a[2]] {
 		if _, err := contract.Parse[contract.Component](a[1]); err == nil {
 			a[1], a[2] = a[2], a[1]
@@ -28,7 +29,9 @@ func main() {
 }
 
 func root() *ffcli.Command {
-	return through(program.Grouped("sluice", "keeps Linux boxes at the build their operator promoted", groups()...), "")
+	c := program.Grouped("sluice", "keeps Linux boxes at the build their operator promoted", groups()...)
+	c.Subcommands = append(c.Subcommands, formerVerbs()...)
+	return through(c, "")
 }
 
 var takesComponent = map[string]bool{"update": true, "rollback": true, "refresh": true, "history": true}

@@ -19,7 +19,8 @@ func rollback() *ffcli.Command {
 	o := newOperator("rollback")
 	o.asks()
 	g := &guard{}
-	g.flags(o.set, "go back only once `N` accepted boxes have failed, and follow them until then")
+	// With -halt-after 0 it would go back at once.
+	g.flags(o.set, 1, "go back only once `N` accepted boxes have failed, and follow them until then")
 	var to contract.Version
 	o.set.Var(name{&to}, "to", "`version` to go back to; default: the last one before that a box has run")
 	o.set.BoolVar(&g.urgent, "now", false, nowHelp)

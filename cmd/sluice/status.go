@@ -37,6 +37,7 @@ func status() *ffcli.Command {
 	s.set.BoolVar(&s.watch, "watch", false, "look again every two seconds, until you stop it")
 	s.set.StringVar(&s.html, "html", "", "write a page for browsers into this `folder` or store")
 	s.notifier = newNotifier(s.set)
+	formerChannelFlag(s.set, &s.channel)
 	return &ffcli.Command{Name: "status", ShortHelp: "show which boxes need you, and what the others run",
 		ShortUsage: "sluice status [WORD...] [-all] [-watch | -check | -json]\n" +
 			"  sluice status [-watch] -html FOLDER\n" +
@@ -51,7 +52,7 @@ type looking struct {
 	*access
 	words                   []string
 	json, all, check, watch bool
-	html                    string
+	html, channel           string
 	now                     func() time.Time
 	notifier                *notifier
 }
@@ -73,9 +74,12 @@ func (s *looking) look(ctx context.Context, op *fleet.Operator) (seen, error) {
 	if err != nil {
 		return seen{}, err
 	}
+	if s.channel != "" {
+		shown = slices.DeleteFunc(slices.Clone(shown), func(r fleet.Row) bool { return r.Channel != s.channel })
+	}
 	now := seen{rows: shown, advice: op.Advice(all), expiries: fleet.Expiries(shown, op.Trust, s.now())}
 	now.streams, now.past = fleet.Streams(shown, s.now())
-	if len(s.words) == 0 {
+	if len(s.words) == 0 && s.channel == "" {
 		now.streams = append(now.streams, op.Unfollowed(ctx, now.streams)...)
 	}
 	return now, nil
@@ -84,14 +88,14 @@ func (s *looking) look(ctx context.Context, op *fleet.Operator) (seen, error) {
 func (s *looking) run(ctx context.Context, words []string) error {
 	s.words = words
 	if s.notifier.wanted() {
-		if len(words) > 0 || s.html != "" || s.json || s.check {
+		if len(words) > 0 || s.channel != "" || s.html != "" || s.json || s.check {
 			return outcome.Usage("-notify and -exec tell of all boxes, and print no table: leave out words, -html, -json and " +
 				"-check")
 		}
 		return s.notifier.run(ctx, s.read, s.watch)
 	}
-	if s.watch && (s.json || s.check) {
-		return outcome.Usage("-watch is for people, and never ends: leave out -json and -check")
+	if s.watch && s.check {
+		return outcome.Usage("-watch never ends, so it has no exit status to check: leave out -watch or -check")
 	}
 	if s.html != "" && (s.json || s.check) {
 		return outcome.Usage("-html writes a page and prints nothing: leave out -json and -check")
@@ -103,9 +107,16 @@ func (s *looking) run(ctx context.Context, words []string) error {
 	switch {
 	case s.html != "":
 		return s.publish(ctx, op)
+	case s.watch && s.json:
+		return again(ctx, watchEvery, func() error { return s.printOnce(ctx, op) })
 	case s.watch:
 		return s.follow(ctx, op)
 	}
+	return s.printOnce(ctx, op)
+}
+
+// printOnce looks at the boxes and prints what it sees. With -check it fails if they need attention.
+func (s *looking) printOnce(ctx context.Context, op *fleet.Operator) error {
 	now, err := s.look(ctx, op)
 	if err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"sluice/internal/program"
 	"sluice/internal/remote"
 	"sluice/internal/screen"
+	"sluice/internal/store"
 	"sluice/internal/token"
 )
 
@@ -59,12 +60,7 @@ func tokenVerb() *ffcli.Command {
 			if role != "" {
 				return a.letIn(ctx, contract.Token{Label: label, Role: role, Only: only})
 			}
-			if a.store == "" { // nothing here is signed, so a store can do without its deployment
-				if _, err := a.home(ctx); err != nil {
-					return err
-				}
-			}
-			s, err := openStore(a.store)
+			s, err := a.tokenStore(ctx)
 			if err != nil {
 				return err
 			}
@@ -78,14 +74,29 @@ func tokenVerb() *ffcli.Command {
 				}
 				return err
 			}
-			made, err := token.Make(ctx, s, label, string(below), time.Now())
-			if err != nil {
-				return err
-			}
-			program.Printf("%s\n", made)
-			program.Eprintf("This is now the only token of box %s. Keep it: it is not stored anywhere.\n", label)
-			return nil
+			return printBoxToken(ctx, s, label, string(below))
 		}))}
+}
+
+// tokenStore opens the store that has the tokens of boxes. They are not signed, so it can do without its deployment.
+func (a *access) tokenStore(ctx context.Context) (store.Store, error) {
+	if a.store == "" {
+		if _, err := a.home(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return openStore(a.store)
+}
+
+// printBoxToken replaces the token of a box, and prints the new one.
+func printBoxToken(ctx context.Context, s store.Store, label contract.Label, fleet string) error {
+	made, err := token.Make(ctx, s, label, fleet, time.Now())
+	if err != nil {
+		return err
+	}
+	program.Printf("%s\n", made)
+	program.Eprintf("This is now the only token of box %s. Keep it: it is not stored anywhere.\n", label)
+	return nil
 }
 
 // unless returns what a verb does that shows something if it has no operand.

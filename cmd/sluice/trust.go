@@ -250,7 +250,7 @@ func (e *editor) edit(ctx context.Context, change func([]contract.Ladder) func(*
 	var families []contract.Ladder
 	for _, name := range strings.Split(e.families, ",") {
 		if name == "" {
-			return outcome.Usage("say for which documents: -family pointer, or -family trust")
+			return outcome.Usage("say for which documents: -family pointer, -family trust, or -family pointer,trust")
 		}
 		if !slices.Contains(fleet.Families, contract.Ladder(name)) {
 			return outcome.Usage("-family %q: it must be pointer, trust or pointer,trust", e.families)

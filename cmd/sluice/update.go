@@ -76,7 +76,7 @@ func (u *updating) rollFlags() {
 		"default: 30s for each box after the first, at most 5m")
 	u.set.BoolVar(&u.plan, "plan", false, "only say what would change, and which box would begin when")
 	u.set.Var(name{&u.at}, "at", "promote with this `time`, which -plan printed")
-	u.guard.flags(u.set, "follow the boxes, and roll back once `N` accepted ones have failed")
+	u.guard.flags(u.set, 0, "follow the boxes, and roll back once `N` accepted ones have failed")
 }
 
 func (u *updating) run(ctx context.Context, args []string) error {

@@ -32,14 +32,16 @@ type guard struct {
 	rolls     fleet.Parts // because of a new setup
 }
 
-func (g *guard) flags(set *flag.FlagSet, help string) {
+// flags adds the flags of a guard. least is the lowest -halt-after that the verb accepts.
+func (g *guard) flags(set *flag.FlagSet, least int, help string) {
 	set.BoolVar(&g.wait, "wait", false, "follow the boxes until all have finished; exit 1 if one failed")
 	set.DurationVar(&g.timeout, "timeout", defaultWait, "how long -wait and -halt-after follow the boxes")
 	set.Func("halt-after", help, func(s string) (err error) {
-		// A 0 would be a mistake, say of a script with an empty variable: then nothing would halt an update, and a rollback
-		// would go back at once.
-		if g.haltAfter, err = strconv.Atoi(s); err != nil || g.haltAfter < 1 {
+		if g.haltAfter, err = strconv.Atoi(s); err != nil || g.haltAfter < least {
 			return fmt.Errorf("%q must be a number of boxes, at least 1", s)
+		}
+		if g.haltAfter == 0 { // it may be the mistake of a script
+			tell("warning: with -halt-after 0, nothing halts this promote")
 		}
 		return nil
 	})

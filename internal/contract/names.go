@@ -101,14 +101,13 @@ func (s spelling) fits(name []byte) bool {
 }
 
 // reserved has names that can't be components, because they mean something else in a
-// path or on a command line.
+// path or on a command line. Never add one, not for a new verb either: somebody has a component of that name.
 var reserved = map[string]bool{
 	"trust": true, "before-sluice": true, "keygen": true, "init": true, "bundle": true,
 	"update": true, "rollback": true, "status": true, "enroll": true, "why": true, "refresh": true,
 	"door": true, "delta": true, "console": true, "hold": true, "resume": true, "upkeep": true, "help": true,
 	"version": true, "identity": true, "join": true, "forget": true, "set": true, "history": true, "token": true,
-	"leave": true,
-	"sync":  true,
+	"leave": true, "sync": true,
 }
 
 // BeforeSluice is the version of the set in which a box saves what was there before a

@@ -20,10 +20,9 @@ type place struct {
 }
 
 func places(c *ffcli.Command, path string) []place {
-	p := place{path: path, commands: c.Subcommands}
-	c.FlagSet.VisitAll(func(f *flag.Flag) { p.flags = append(p.flags, f) })
+	p := place{path: path, commands: visibleVerbs(c), flags: visibleFlags(c)}
 	all := []place{p}
-	for _, s := range c.Subcommands {
+	for _, s := range p.commands {
 		all = append(all, places(s, path+" "+s.Name)...)
 	}
 	return all

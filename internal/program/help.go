@@ -73,16 +73,16 @@ func usage(c *ffcli.Command) string {
 		}
 	}
 	var t table
-	for _, s := range c.Subcommands {
+	for _, s := range visibleVerbs(c) {
 		t.row("  "+s.Name, s.ShortHelp)
 	}
-	c.FlagSet.VisitAll(func(f *flag.Flag) {
+	for _, f := range visibleFlags(c) {
 		value, text := flag.UnquoteUsage(f)
 		if !slices.Contains([]string{"", "false", "0", "0s"}, f.DefValue) {
 			text += "; default: " + f.DefValue
 		}
 		t.row(strings.TrimRight("  -"+f.Name+" "+value, " "), text)
-	})
+	}
 	if len(t) > 0 {
 		text += "\n" + t.String()
 	}

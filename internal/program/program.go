@@ -253,12 +253,14 @@ func arrange(c *ffcli.Command, args []string) ([]string, error) {
 		}
 		if len(a) < 2 || a[0] != '-' {
 			if len(operands) == 0 {
-				names := []string{"help", "version"}
 				for _, s := range c.Subcommands {
 					if s.Name == a {
 						rest, err := arrange(s, args[i+1:])
 						return append(append(flags, a), rest...), err
 					}
+				}
+				names := []string{"help", "version"}
+				for _, s := range visibleVerbs(c) {
 					names = append(names, s.Name)
 				}
 				meant := strings.Split(elsewhere[a], "|")
@@ -281,10 +283,15 @@ func arrange(c *ffcli.Command, args []string) ([]string, error) {
 		f := c.FlagSet.Lookup(name)
 		if f == nil {
 			var names []string
-			c.FlagSet.VisitAll(func(f *flag.Flag) { names = append(names, "-"+f.Name) })
+			for _, f := range visibleFlags(c) {
+				names = append(names, "-"+f.Name)
+			}
 			return nil, outcome.Unknown("flag", "-"+name, names, helpOf(c))
 		}
-		if b, ok := f.Value.(interface{ IsBoolFlag() bool }); valued || ok && b.IsBoolFlag() {
+		if hidden, is := f.Value.(*hiddenValue); is {
+			hidden.onCommandLine = true
+		}
+		if valued || isSwitch(f.Value) {
 			continue
 		}
 		if i++; i == len(args) {

@@ -20,7 +20,12 @@ type unfit struct {
 
 // watch notes into u the first value that a flag of the tree can't have.
 func (u *unfit) watch(c *ffcli.Command) {
-	c.FlagSet.VisitAll(func(f *flag.Flag) { f.Value = &watched{f.Value, unfit{c, f.Name, nil}, u, nil} })
+	c.FlagSet.VisitAll(func(f *flag.Flag) {
+		if hidden, is := f.Value.(*hiddenValue); is && !hidden.onCommandLine { // it ignores its variable, so Given must too
+			return
+		}
+		f.Value = &watched{f.Value, unfit{c, f.Name, nil}, u, nil}
+	})
 	for _, s := range c.Subcommands {
 		u.watch(s)
 	}
@@ -57,10 +62,7 @@ func (w *watched) Set(text string) error {
 }
 
 // IsBoolFlag is how package flag asks whether a flag can stand alone.
-func (w *watched) IsBoolFlag() bool {
-	b, ok := w.Value.(interface{ IsBoolFlag() bool })
-	return ok && b.IsBoolFlag()
-}
+func (w *watched) IsBoolFlag() bool { return isSwitch(w.Value) }
 
 // Kind returns what the value of a flag is, in one word: "duration", or what its usage text has in backquotes.
 func Kind(f *flag.Flag) string {

@@ -45,10 +45,15 @@ func MakeFor(ctx context.Context, s store.Store, whose contract.Token) (string, 
 
 // Revoke removes the token of a person or a build server. It reports whether there was one.
 func Revoke(ctx context.Context, s store.Store, label contract.Label) (bool, error) {
+	return RevokeInFleet(ctx, s, label, "")
+}
+
+// RevokeInFleet is Revoke for a box, which may belong to a fleet. Its client certificates still count.
+func RevokeInFleet(ctx context.Context, s store.Store, label contract.Label, fleet string) (bool, error) {
 	found := false
 	err := edit(ctx, s, func(t *contract.Tokens) {
 		before := len(t.Tokens)
-		revoke(t, label, "")
+		revoke(t, label, fleet)
 		found = len(t.Tokens) < before
 	})
 	return found, err

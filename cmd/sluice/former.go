@@ -1,0 +1,86 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/peterbourgon/ff/v3/ffcli"
+
+	"sluice/internal/contract"
+	"sluice/internal/fleet"
+	"sluice/internal/outcome"
+	"sluice/internal/program"
+	"sluice/internal/token"
+)
+
+// This file has spellings of earlier releases, for the scripts that use them. Help does not show them, and a console
+// runs none of these verbs for others.
+
+func formerVerbs() []*ffcli.Command {
+	return []*ffcli.Command{
+		{Name: "door", ShortHelp: program.HiddenVerb, ShortUsage: "sluice door token LABEL",
+			Subcommands: []*ffcli.Command{doorToken()}},
+	}
+}
+
+func doorToken() *ffcli.Command {
+	a := newAccess("door token")
+	below := a.set.String("fleet", "", "`name` of the box's fleet, if the store has it below fleets/NAME")
+	revoke := a.set.Bool("revoke", false, "remove the box's token instead; its client certificates still count")
+	run := func(ctx context.Context, operand string) error {
+		label, err := contract.Parse[contract.Label](operand)
+		if err != nil {
+			return &outcome.UsageError{Err: err}
+		}
+		if _, err := contract.Parse[contract.Label](*below); *below != "" && err != nil {
+			return outcome.Usage("-fleet: %w", err)
+		}
+		s, err := a.tokenStore(ctx)
+		if err != nil {
+			return err
+		}
+		if !*revoke {
+			return printBoxToken(ctx, s, label, *below)
+		}
+		found, err := token.RevokeInFleet(ctx, s, label, *below)
+		if err == nil && !found {
+			err = fmt.Errorf("box %s has no token", label)
+		}
+		return err
+	}
+	return &ffcli.Command{Name: "token", ShortHelp: "make the token of a box, as 'sluice token' does",
+		ShortUsage: "sluice door token LABEL > FILE", FlagSet: a.set,
+		Exec: program.Operand("give one box: sluice door token LABEL", run)}
+}
+
+// formerChannelFlag adds -channel to `sluice status`. Unlike a word, it matches only channels, and may match no box.
+func formerChannelFlag(set *flag.FlagSet, channel *string) {
+	set.StringVar(channel, "channel", "", "show only this `channel`")
+	program.Hide(set, "channel")
+}
+
+// formerInit gives `sluice init -key NAME.pub` its meaning in the first release: NAME.key signs, the deployment file is
+// written to the current folder, and one machine begins many deployments without naming them.
+func (a *access) formerInit(key, out *string) {
+	stem, isPublic := strings.CutSuffix(*key, ".pub")
+	if !isPublic {
+		return
+	}
+	*key = stem + ".key"
+	*out = cmp.Or(*out, "deployment.json")
+	if _, err := fleet.HomeWith(a.store, nil); a.deployment != "" || !errors.Is(err, fleet.ErrUnknown) {
+		return
+	}
+	folder, _, _ := strings.Cut(a.store, "?")
+	for _, name := range []string{fleet.DefaultName, path.Base(folder)} { // if both are taken, init asks for a name
+		if _, err := fleet.NewHomeOf(name); a.store != "" && err == nil {
+			a.deployment = name
+			return
+		}
+	}
+}

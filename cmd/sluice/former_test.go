@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/peterbourgon/ff/v3/ffcli"
+
+	"sluice/internal/contract"
+	"sluice/internal/program"
+)
+
+func TestFormerSpellingsAreHidden(t *testing.T) {
+	for line, hidden := range map[string]string{
+		"help -all":       "door",
+		"dor":             `"door"`,
+		"help status":     "-channel",
+		"status -chanel":  "-channel",
+		"completion bash": "-revoke",
+		"completion zsh":  "-channel:show only this channel'\n\t\t'-check",
+		"completion fish": "-a door",
+	} {
+		var out strings.Builder
+		err := program.Run(t.Context(), root(), strings.Fields(line), &out)
+		if said := fmt.Sprint(&out, err); strings.Contains(said, hidden) || !strings.Contains(said, "sluice") {
+			t.Errorf("sluice %s: %s", line, said)
+		}
+	}
+}
+
+func TestConsoleRunsNoFormerVerb(t *testing.T) {
+	owner := contract.Token{Label: "ann", Role: contract.RoleOwner}
+	if err := may(owner, "token", find("token"), []string{"box-1"}); err != nil {
+		t.Fatal(err)
+	}
+	if may(owner, "door token", find("door token"), []string{"box-1"}) == nil {
+		t.Error("an owner may run it")
+	}
+}
+
+// SLUICE_CHANNEL is for `sluice update`. It must not hide boxes from `sluice status -check`, here or on a console.
+func TestStatusTakesItsChannelOnlyFromTheCommandLine(t *testing.T) {
+	t.Setenv("SLUICE_CHANNEL", "canary")
+	for line, want := range map[string]string{
+		"status":               `"" [status]`,
+		"status -channel beta": `"beta" [status -channel=beta]`,
+	} {
+		top := root()
+		status := top.Subcommands[slices.IndexFunc(top.Subcommands, func(c *ffcli.Command) bool { return c.Name == "status" })]
+		var got string
+		status.Exec = func(context.Context, []string) error {
+			sent, _ := ordered("status", status.FlagSet, nil)
+			got = fmt.Sprintf("%q %v", status.FlagSet.Lookup("channel").Value, sent)
+			return nil
+		}
+		if err := program.Run(t.Context(), top, strings.Fields(line), io.Discard); err != nil || got != want {
+			t.Errorf("sluice %s: %s, want %s: %v", line, got, want, err)
+		}
+	}
+}
