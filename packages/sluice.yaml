@@ -1,5 +1,5 @@
-# The package of the command. To install or remove it touches no box, which has its own copy of all that it
-# runs, in /opt/sluice.
+# The package of the command. To install or remove it changes nothing that a box runs, which has its own copy of all
+# that, in /opt/sluice.
 name: sluice
 arch: ${ARCH}
 version: ${VERSION}

@@ -100,6 +100,10 @@ func (u *updating) run(ctx context.Context, args []string) error {
 	if nothing() {
 		_, _ = u.home(ctx) // its settings may name a vendor's releases. That there is no home is the lesser mistake
 	}
+	if nothing() && want == layout.Pipeline {
+		return outcome.Usage("nothing to promote: no bundle of Sluice came with this command. Run that of a package, " +
+			"/usr/bin/sluice, or give -file BUNDLE, or -releases URL (SLUICE_RELEASES)")
+	}
 	if nothing() {
 		return outcome.Usage("nothing to promote: give -file BUNDLE, or -releases URL (SLUICE_RELEASES)")
 	}
