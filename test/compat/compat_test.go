@@ -1,0 +1,175 @@
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"sluice/internal/layout"
+	"sluice/test/released"
+)
+
+// forEachRelease runs a test for each release, beside all others.
+func forEachRelease(t *testing.T, test func(t *testing.T, release released.Release)) {
+	t.Parallel()
+	for _, release := range releases {
+		t.Run(release.Commit, func(t *testing.T) {
+			t.Parallel()
+			test(t, release)
+		})
+	}
+}
+
+// Today's programs take over what a release has stored. This test needs no history.
+func TestStoredCopies(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release released.Release) {
+		if os.Getenv("GOLDEN") == "new" {
+			takeSnapshot(t, programsOf(t, release)).save(t)
+		}
+		takeOver(t, loadSnapshot(t, release), programsOf(t, unreleased))
+	})
+}
+
+// A release takes over what today's programs have stored, with all of today's features in use.
+func TestReleasesReadToday(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release released.Release) {
+		old := programsOf(t, release)
+		takeOver(t, takeSnapshot(t, programsOf(t, unreleased)), old)
+	})
+}
+
+// takeOver has other programs than those that made a snapshot play every part in it.
+func takeOver(t *testing.T, s snapshot, heir programs) {
+	for name, test := range map[string]func(w *world){
+		"the history is whole": func(w *world) {
+			type history struct {
+				History []struct{ Component, Channel, Action, From, To, By, At string }
+			}
+			want := decode[history](w, w.read(w.path(historyFile)))
+			w.expect("the history", decode[history](w, w.sluice("history", "-json")), want)
+		},
+		"the last heartbeat can be read": func(w *world) {
+			type row struct{ Component, Running string }
+			rows := decode[struct{ Boxes []row }](w, w.sluice("status", "-json")).Boxes
+			if !slices.Contains(rows, row{string(notes), "2"}) {
+				w.t.Errorf("the box runs notes 2, but:\n%s", w.sluice("status"))
+			}
+		},
+		"recover undoes the open roll": func(w *world) {
+			w.onBox("recover", "-component", string(notes))
+			w.expectRunning(2)
+			w.expectContains(w.read(w.place(layout.Result, notes)), "interrupted: the roll was cut in phase gating")
+		},
+		"apply finishes the open roll": func(w *world) {
+			w.finishRoll()
+			w.expect("the good version", w.linked(layout.Good, notes), 3)
+			w.expectCurrent()
+		},
+		"a rollback finds release and data": func(w *world) {
+			w.finishRoll()
+			w.sluice("rollback", "notes", "-to", "1", "-with-data", "-yes")
+			w.settle()
+			w.expect("the good version", w.linked(layout.Good, notes), 1)
+			w.expect("the data", w.read(w.path(dataFile)), dataOf(1))
+			w.expectCurrent()
+		},
+		"the deployment file enrolls a box": func(w *world) {
+			w.must(os.RemoveAll(w.path(boxFolder)))
+			w.onBox("sluice", "enroll", w.operatorFile("deployment.json"), "-label", "box-2")
+			w.expect("the pipeline", w.linked(layout.Good, layout.Pipeline), 0)
+		},
+		"the console knows its home and its people": func(w *world) {
+			w.finishRoll()
+			w.useConsole(heir, heir)
+			w.advance()
+		},
+		"the door knows its tokens": func(w *world) {
+			w.finishRoll()
+			w.useDoor(heir)
+			w.advance()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(s.restore(t, heir, heir))
+		})
+	}
+}
+
+// finishRoll has apply find the open journal. It goes back, and tries the roll again.
+func (w *world) finishRoll() {
+	w.t.Helper()
+	w.onBox("apply", "-component", string(notes))
+	w.settle()
+}
+
+// During an upgrade, and after a rollback, a deployment has programs of two releases.
+func TestMixedReleases(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release released.Release) {
+		old, today := programsOf(t, release), programsOf(t, unreleased)
+		s := takeSnapshot(t, old)
+		for name, mix := range map[string]struct {
+			command, box programs
+			connect      func(w *world)
+		}{
+			"today's command, old box": {today, old, func(*world) {}},
+			"old command, today's box": {old, today, func(*world) {}},
+
+			"old command, today's console":     {old, old, func(w *world) { w.useConsole(today, today) }},
+			"today's command, old console":     {today, old, func(w *world) { w.useConsole(old, old) }},
+			"old console runs today's command": {old, old, func(w *world) { w.useConsole(old, today) }},
+
+			"old box, today's door": {today, old, func(w *world) { w.useDoor(today) }},
+			"today's box, old door": {today, today, func(w *world) { w.useDoor(old) }},
+		} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				w := s.restore(t, mix.command, mix.box)
+				w.finishRoll()
+				mix.connect(w)
+				w.advance()
+
+				// Each release goes on from where the other has left the store, the operator's home and the box.
+				w.home = operatorHome
+				for _, next := range []programs{old, today} {
+					w.command = next
+					w.box = next
+					w.expectRunning(w.version)
+					w.advance()
+				}
+			})
+		}
+	})
+}
+
+// Today's pipeline is promoted to an old box, and the old one back. The box runs the programs that it has installed.
+func TestPipelineForwardAndBack(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release released.Release) {
+		old, today := programsOf(t, release), programsOf(t, unreleased)
+		w := newWorld(t, old)
+		w.promotePipeline(old)
+		w.box.bin = filepath.Join(w.place(layout.Current, layout.Pipeline), "bin")
+		w.command = today
+		for _, next := range []programs{today, old} {
+			w.promotePipeline(next)
+			w.expectRunning(w.version)
+			w.advance()
+		}
+	})
+}
+
+// promotePipeline promotes the real bundle of some programs, and waits for the end of its trial.
+func (w *world) promotePipeline(next programs) {
+	w.t.Helper()
+	bundles, err := filepath.Glob(filepath.Join(next.bin, "sluice_*.tar.zst"))
+	w.must(err)
+	w.expect("the number of bundles in "+next.bin, len(bundles), 1)
+	// With -now no delta is made, which would take seconds. test/box has that.
+	w.sluice("update", "-file", bundles[0], "-now", "-yes")
+	w.settle()
+	w.box.release = next.release
+	version := w.output(w.prepare(workFolder, filepath.Join(next.bin, "apply"), "-version"))
+	w.expectContains(version, " "+w.linked(layout.Good, layout.Pipeline)+" ")
+	w.expect("whether it is on trial", exists(w.place(layout.Trial, layout.Pipeline)), false)
+}

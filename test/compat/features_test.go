@@ -1,0 +1,113 @@
+package compat
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"sluice/internal/layout"
+	"sluice/test/released"
+)
+
+// A feature is something that leaves traces in a store, in a home or on a box, where other releases meet them.
+type feature struct {
+	// The first release whose command has it, and the first whose box does. A new feature says `unreleased`, until a
+	// release has it. Left out, any will do.
+	command, box released.Release
+
+	pack  func(r *recipe)             // what each version of notes has for it, if anything
+	use   func(w *world)              // what the operator does after promoting w.version, if anything
+	check func(w *world, version int) // that it works on the box, which runs this version
+}
+
+// features are in use in every test. Add each new one here.
+var features = []feature{
+	{ // values
+		pack: func(r *recipe) {
+			r.values["GREETING"] = object{}
+			r.service = append(r.service, "EnvironmentFile=/opt/sluice/notes/environment")
+		},
+		use: func(w *world) { w.sluice("set", fmt.Sprint("notes.GREETING=hello-", w.version), "-yes") },
+		check: func(w *world, version int) {
+			w.expectContains(w.read(w.place(layout.Environment, notes)), fmt.Sprint("hello-", version))
+			w.expectContains(w.sluice("set"), fmt.Sprint("hello-", version))
+		},
+	},
+	{ // secrets
+		pack: func(r *recipe) {
+			r.values["PASSWORD"] = object{"secret": true}
+			r.service = append(r.service, "LoadCredential=PASSWORD:/opt/sluice/notes/secrets/PASSWORD")
+		},
+		use: func(w *world) {
+			c := w.prepareSluice("set", "notes.PASSWORD", "-secret", "-yes")
+			c.Stdin = strings.NewReader(fmt.Sprint("password-", w.version))
+			w.output(c)
+		},
+		check: func(w *world, version int) {
+			secret := w.read(filepath.Join(w.place(layout.Secrets, notes), "PASSWORD"))
+			w.expect("the secret", secret, fmt.Sprint("password-", version))
+		},
+	},
+	{ // data that goes back
+		pack: func(r *recipe) {
+			r.manifest["data"] = true
+			r.service = append(r.service, "StateDirectory=notes")
+		},
+		check: func(w *world, version int) { w.expect("the data", w.read(w.path(dataFile)), dataOf(version)) },
+	},
+	{ // deltas
+		pack: func(r *recipe) { r.files["share/large"] = fmt.Sprint(incompressible(), r.version) },
+		check: func(w *world, version int) {
+			if version == 1 || version != w.version { // only the newest roll shows, and the first has no base
+				return
+			}
+			type row struct {
+				Component  string
+				Downloaded int
+			}
+			for _, r := range decode[struct{ Boxes []row }](w, w.sluice("status", "-json")).Boxes {
+				if r.Component == string(notes) && (r.Downloaded == 0 || r.Downloaded > largeFile/10) {
+					w.t.Fatalf("the box has downloaded %d bytes, which is no delta", r.Downloaded)
+				}
+			}
+		},
+	},
+	{ // pointers that expire, but not before the stored copies are 19 years old
+		use: func(w *world) { w.sluice("refresh", "notes", "-expires", "7000d") },
+		check: func(w *world, _ int) {
+			w.expectContains(w.sluice("status", "-json"), `"expires_at"`)
+		},
+	},
+}
+
+// featuresOf returns the features that a command and a box have, and all servers between them.
+func featuresOf(command, box, servers released.Release) []feature {
+	return slices.DeleteFunc(slices.Clone(features), func(f feature) bool {
+		return !atLeast(command, f.command) || !atLeast(servers, f.command) || !atLeast(box, f.box)
+	})
+}
+
+func (w *world) expectContains(text, part string) {
+	w.t.Helper()
+	if !strings.Contains(text, part) {
+		w.t.Fatalf("there is no %q in:\n%s", part, text)
+	}
+}
+
+const dataFile = boxFolder + "/var/lib/notes/database"
+
+func dataOf(version int) string { return fmt.Sprint("the database of version ", version) }
+
+// migrateData does what the service would when it starts: no service runs on a box in a folder.
+func (w *world) migrateData() { w.write(dataFile, dataOf(w.version), 0o644) }
+
+// largeFile is a little more bytes than the smallest bundle has that gets a delta.
+const largeFile = 260 << 10
+
+func incompressible() string {
+	data := make([]byte, largeFile)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
+	return string(data)
+}
