@@ -84,3 +84,19 @@ func (a *access) formerInit(key, out *string) {
 		}
 	}
 }
+
+// nameOtherFleets tells whoever looks at a whole bucket by its URL that the fleets in it are not shown. The first
+// release showed them, on the word of the bucket.
+func (a *access) nameOtherFleets() {
+	const fleets = "/" + contract.FleetsPrefix
+	if a.deployment != "" || strings.Contains(a.store, fleets) {
+		return
+	}
+	names, _ := fleet.Names() // the verb has read them already, and said what is wrong
+	for _, name := range names {
+		if h, err := fleet.FindHome(name, ""); len(names) > 1 && err == nil && strings.Contains(h.Deployment.Store, fleets) {
+			tell("Each fleet below fleets/ is a deployment of its own. To see them, too: sluice status -deployment all")
+			return
+		}
+	}
+}

@@ -50,7 +50,8 @@ func TestStatusTakesItsChannelOnlyFromTheCommandLine(t *testing.T) {
 		"status -channel beta": `"beta" [status -channel=beta]`,
 	} {
 		top := root()
-		status := top.Subcommands[slices.IndexFunc(top.Subcommands, func(c *ffcli.Command) bool { return c.Name == "status" })]
+		isStatus := func(c *ffcli.Command) bool { return c.Name == "status" }
+		status := top.Subcommands[slices.IndexFunc(top.Subcommands, isStatus)]
 		var got string
 		status.Exec = func(context.Context, []string) error {
 			sent, _ := ordered("status", status.FlagSet, nil)

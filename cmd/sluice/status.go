@@ -104,6 +104,7 @@ func (s *looking) run(ctx context.Context, words []string) error {
 	if err != nil {
 		return err
 	}
+	s.nameOtherFleets()
 	switch {
 	case s.html != "":
 		return s.publish(ctx, op)

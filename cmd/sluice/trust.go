@@ -297,12 +297,17 @@ func trustAdd() *ffcli.Command {
 			if err != nil {
 				return err
 			}
-			return e.edit(ctx, func(families []contract.Ladder) func(*contract.TrustPayload) error {
+			err = e.edit(ctx, func(families []contract.Ladder) func(*contract.TrustPayload) error {
 				if only != (contract.Target{}) {
 					return fleet.AddOnly(pub, only)
 				}
 				return fleet.AddKey(pub, families)
 			})
+			if err == nil && !given(e.set, "family") && !given(e.set, "only") {
+				program.Eprintf("The key may promote. To let it decide who signs, too: "+
+					"sluice trust add %s -family trust -o %s\n", file, e.out)
+			}
+			return err
 		})}
 }
 
@@ -353,6 +358,10 @@ func trustSign() *ffcli.Command {
 				return err
 			}
 			h, err := a.home(ctx)
+			if errors.Is(err, fleet.ErrUnknown) {
+				return fmt.Errorf("%w.\nWithout a store, bring the deployment file along: sluice trust sign %s -deployment "+
+					"deployment.json", err, file)
+			}
 			if err != nil {
 				return err
 			}
