@@ -1,0 +1,87 @@
+package surface
+
+// This file says how to recognize things in the source: by some of their members or words, which no other has together.
+// A release may lack an entry. JSON that no entry recognizes is an error, so each new document or output adds one.
+
+// A document is JSON that one build writes and another reads strictly.
+type document struct {
+	name   string
+	ladder string // that counts its versions; none if its first version is the only one
+	has    string
+}
+
+var documents = []document{
+	{"ages", "records", ".schema .since"},
+	{"applied", "records", ".schema .manifest_sha256 .at"},
+	{"boxes", "boxes", ".payload.boxes"},
+	{"contact", "records", ".schema .trouble"},
+	{"deployment", "trust", ".store .trust"},
+	{"downloads", "records", ".schema .promotes"},
+	{"drift", "records", ".schema .set_damaged"},
+	{"enrolment", "enrolment", ".payload.heartbeat"},
+	{"envelope", "envelope", ".payloadType"},
+	{"heartbeat", "heartbeat", ".schema .speaks .components"},
+	{"hint", "hint", ".schema .noop"},
+	{"journal", "records", ".schema .was_active"},
+	{"manifest", "manifest", ".schema .version_command"},
+	{"pending", "records", ".schema .waited_ms"},
+	{"pointer", "pointer", ".payload.current"},
+	{"result", "records", ".schema .took_ms"},
+	{"seen", "records", ".schema .channels"},
+	{"staged", "records", ".schema .manifest_sha256 !.at"},
+	{"tokens", "records", ".schema .tokens"},
+	{"trial", "records", ".schema .prior"},
+	{"trust", "trust", ".payload.families"},
+	{"verdict", "records", ".schema .verdict"},
+	{"versions", "records", ".schema .versions"},
+}
+
+// outputs are JSON for other people's programs, which may get more members. Their names say how to get them.
+var outputs = map[string]string{
+	"box -json":         ".schema .todo",
+	"box -nodes -json":  ".schema .nodes",
+	"bundle -json":      ".file .tar_size",
+	"history -json":     ".schema .history !.current",
+	"set -json":         ".schema .setup",
+	"status -json":      ".schema .boxes[]",
+	"status -notify":    ".schema .event",
+	"trust show -json":  ".payload.families",
+	"update -json":      ".payload.current", // also that of rollback, refresh and set
+	"update -plan":      ".promoted_at .boxes[]",
+	"why -json":         ".row .code", // an array of these
+	"console order":     ".args .terminal",
+	"console answer":    ".id .status",
+	"console answer me": ".label .role",
+}
+
+// vocabularies are sets of words that programs branch on.
+var vocabularies = map[string]string{
+	"action":     "promote rollback !update",
+	"code":       "current spread stuck gate",
+	"event":      "failed expires",
+	"node-state": "up drifted",
+	"outcome":    "applied noted",
+	"phase":      "gated reverted",
+	"reason":     "bad-signature gate !current",
+	"role":       "viewer owner",
+	"state":      "current waiting",
+	"verdict":    "good bad",
+	"wait":       "spread asked !current",
+}
+
+// reservedNames recognizes the names that no component can have.
+const reservedNames = "identity upkeep before-sluice"
+
+// doorKeys are what a door may serve, of the store and of a fleet in it. The door is asked for each, with each method.
+var doorKeys = []string{
+	"control/serial",
+	"control/serial?wait=1s",
+	"control/boxes.json",
+	"control/system/hello/stable.json",
+	"control/system/hello/stable.v2.json",
+	"control/trust/1.json",
+	"bootstrap/hello/1.0/hello.tar.zst",
+	"status/boxes/box-1.json",
+	"status/keys/box-1.json",
+	"status/logs/box-1.age",
+}
