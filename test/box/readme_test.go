@@ -18,7 +18,7 @@ import (
 )
 
 // The README's first box, command by command as they stand there, in a fresh box: from a folder, from an
-// S3 bucket, and from behind a door.
+// S3 bucket, from behind a door, and with `make install` in the place of the package.
 func TestReadme(t *testing.T) {
 	data, err := os.ReadFile("../../README.md")
 	if err != nil {
@@ -50,6 +50,14 @@ func TestReadme(t *testing.T) {
 	change("sluice enroll ~/.config/sluice/default/deployment.json\n", printed+"\n")
 	for name, shape := range map[string]func(t *testing.T, b *Box) string{
 		"folder": func(*testing.T, *Box) string { return folder },
+		"clone": func(t *testing.T, b *Box) string {
+			makeInstall(t, b)
+			install, rest, _ := strings.Cut(folder, "\n")
+			if !strings.HasPrefix(install, "apt install ") || !strings.Contains(chapter, "`make install`") {
+				t.Fatalf("the README begins with %q, or does not offer `make install`", install)
+			}
+			return rest
+		},
 		"S3": func(t *testing.T, b *Box) string {
 			url, env, _ := startS3(t, b)
 			return "export " + strings.Join(env, " ") + " proof=" + Operator + "/s3\n" +
@@ -85,14 +93,40 @@ func TestReadme(t *testing.T) {
 				t.Errorf("the box does not run hello 1.0: %s", out)
 			}
 			t.Logf("SHOW README, %s: from nothing to the first rolled box in %s", name, time.Since(began).Round(time.Second))
-			if name == "folder" {
+			switch name {
+			case "clone":
+				findsItsBundle(t, b)
+				return
+			case "folder":
 				notifies(t, b)
+				// By now the box has its link in /usr/local/bin, which comes first in PATH.
+				must[string](t)(b.Exec(ctx, "bash", "-c", "dpkg --install /root/sluice_*.deb"))
+				findsItsBundle(t, b)
 			}
 			// The box has its own copy of Sluice.
 			must[string](t)(b.Exec(ctx, "apt-get", "purge", "-y", "sluice"))
 			must[string](t)(b.Exec(ctx, "systemctl", "is-active", "hello.service", "sluice-fetch.service"))
 			must[string](t)(b.Exec(ctx, "/usr/local/bin/sluice", "box"))
 		})
+	}
+}
+
+// makeInstall runs `make install` into a box, with the programs that are built already.
+func makeInstall(t *testing.T, b *Box) {
+	t.Helper()
+	c := exec.CommandContext(t.Context(), "make", "-C", "../..", "--assume-old", "pipeline", "install", "DESTDIR="+b.Root,
+		"PREFIX=/usr/local", "OUT="+os.Getenv("BIN"), "BUNDLES="+builtBundle(t), "VERSION="+builtVersion(t))
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", c, err, out)
+	}
+}
+
+// findsItsBundle checks that `sluice` is the command that was installed, and not the box's own, which has no bundle.
+func findsItsBundle(t *testing.T, b *Box) {
+	t.Helper()
+	out := must[string](t)(b.Exec(t.Context(), "env", "HOME=/root", "sluice", "update", "sluice", "-yes"))
+	if want := "sluice is " + builtVersion(t) + " on stable"; !strings.Contains(out, want) {
+		t.Errorf("want %q: %s", want, out)
 	}
 }
 
