@@ -65,6 +65,8 @@ func takeOver(t *testing.T, s snapshot, heir programs) {
 			w.finishRoll()
 			w.expect("the good version", w.linked(layout.Good, notes), 3)
 			w.expectCurrent()
+			w.expectContains(w.sluice("why", label), string(notes))
+			w.expectContains(w.onBox("sluice", "box"), string(notes))
 		},
 		"a rollback finds release and data": func(w *world) {
 			w.finishRoll()
