@@ -1,7 +1,7 @@
 // Tally reads `go test -json` and prints what a person wants: a line a test
-// that failed or was skipped, with its output, a line a package, and a plain
-// count last. With CI=true a skipped test is a failure: nothing is left out
-// unsaid. A test that hangs is named, and ended.
+// that failed or was skipped, with its output, a line a package, the slowest
+// packages and tests, and a plain count last. With CI=true a skipped test is a
+// failure: nothing is left out unsaid. A test that hangs is named, and ended.
 package main
 
 import (
@@ -14,13 +14,14 @@ import (
 )
 
 type event struct {
+	Time                          time.Time
 	Action, Package, Test, Output string
 	Elapsed                       float64
 }
 
 func main() {
 	t := tally{verbose: len(os.Args) > 1 && os.Args[1] == "-v", output: map[test]*strings.Builder{},
-		dead: map[string]bool{}, running: running{}}
+		dead: map[string]bool{}, running: running{}, stopwatch: stopwatch{began: map[test]time.Time{}}}
 	lines := make(chan []byte)
 	go func() {
 		in := bufio.NewScanner(os.Stdin)
@@ -49,6 +50,7 @@ func main() {
 			}
 		}
 	}
+	fmt.Print(t.stopwatch.report())
 	fmt.Print(t.reasons.String())
 	fmt.Printf("%d passed, %d failed, %d skipped\n", t.passed, t.failed, t.skipped)
 	if t.failed > 0 || t.passed == 0 || t.skipped > 0 && os.Getenv("CI") == "true" {
@@ -62,6 +64,7 @@ type tally struct {
 	output                  map[test]*strings.Builder
 	dead                    map[string]bool // packages whose program was ended
 	running                 running
+	stopwatch               stopwatch
 	reasons                 strings.Builder // of the tests that failed: a long log is read from its end
 }
 
@@ -91,6 +94,7 @@ func reason(output string) string {
 
 func (t *tally) note(e event) {
 	t.running.note(e, time.Now())
+	t.stopwatch.note(e)
 	id := test{e.Package, e.Test}
 	// What a program says when it is ended belongs to no test, whichever spoke last.
 	if t.dead[e.Package] = t.dead[e.Package] || strings.HasPrefix(e.Output, "SIGQUIT: "); t.dead[e.Package] {
