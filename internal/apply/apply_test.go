@@ -92,6 +92,9 @@ func (b *testbox) must(err error) {
 
 const soak = contract.Duration(time.Millisecond)
 
+// endlessSoak is for a build that fails its soak: however busy the machine is, the soak does not end before that.
+func endlessSoak(m *contract.Manifest) { m.Gate.Soak = contract.Duration(time.Minute) }
+
 // stage lays out a set, and says that it is staged. extra files are units
 // that change says what to do with.
 func (b *testbox) stage(version string, files map[string]string, change func(*contract.Manifest)) contract.Tuple {
@@ -427,7 +430,7 @@ func TestSoakComparesLives(t *testing.T) {
 			b := newBox(t)
 			b.stage("1", nil, nil)
 			b.must(b.apply())
-			two := b.stage("2", nil, func(m *contract.Manifest) { m.Gate.Soak = contract.Duration(300 * time.Millisecond) })
+			two := b.stage("2", nil, endlessSoak)
 			a := b.applier()
 			looks := 0
 			a.Manager = tampering{b.manager, func(u *systemd.Unit) {

@@ -44,7 +44,7 @@ func TestClock(t *testing.T) {
 			}
 			b.ended(two, outcome.Applied, "")
 			// One that dies in its soak does so whatever time it is.
-			three := b.stage("3", nil, func(m *contract.Manifest) { m.Gate.Soak = contract.Duration(soak) })
+			three := b.stage("3", nil, endlessSoak)
 			looks := 0
 			a := applier()
 			a.Manager = tampering{b.manager, func(u *systemd.Unit) {

@@ -118,10 +118,13 @@ func (d *desk) ran() int {
 	return len(text)
 }
 
+// awaitTime is the most that anything may take here. Only what fails comes near it.
+const awaitTime = 5 * time.Minute
+
 // await waits until something is so.
 func (d *desk) await(what string, so func() bool) {
 	d.t.Helper()
-	for end := time.Now().Add(time.Minute); !so(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(awaitTime); !so(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
 			d.t.Fatalf("waited too long for %s", what)
 		}
@@ -349,7 +352,7 @@ func TestOutput(t *testing.T) {
 	c := d.client(d.token(d.people, "ann", contract.RoleOwner, time.Now().Add(time.Hour)))
 	var cuts, typed atomic.Int64
 	c.HTTP.Transport = cutting{c.HTTP.Transport, &cuts, &typed}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // only what fails comes near it
+	ctx, cancel := context.WithTimeout(t.Context(), awaitTime)
 	defer cancel()
 	var out, errs strings.Builder
 	status, err := c.Run(ctx, remote.Order{Args: []string{"x"}}, strings.NewReader("typed"), &out, &errs)
@@ -432,14 +435,25 @@ func (w writes) Write(p []byte) (int, error) { w(p); return len(p), nil }
 
 // What a command has left running does not hold it up, with or without a terminal.
 func TestLeftOver(t *testing.T) {
-	d := newDesk(t, `(sleep 20; echo late) & echo here`)
+	// A terminal hangs up on what is left. Under nohup, commands would inherit that this signal is ignored.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	defer signal.Reset(syscall.SIGHUP)
+	// What is left waits for a pipe that stays open as long as this test runs.
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	d := newDesk(t, fmt.Sprintf(`exec 3<%q; read -r line <&3 & echo here`, pipe))
+	d.must(syscall.Mkfifo(pipe, 0o600))
+	writer, err := os.OpenFile(pipe, os.O_RDWR, 0)
+	d.must(err)
+	defer writer.Close()
 	c := d.client(d.token(d.people, "ann", contract.RoleOwner, time.Now().Add(time.Hour)))
 	t.Run("both", func(t *testing.T) { // at the same time
 		for name, terminal := range map[string][3]bool{"with a terminal": {true, true, true}, "without": {}} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
+				ctx, cancel := context.WithTimeout(t.Context(), awaitTime)
+				defer cancel()
 				var out strings.Builder
-				status, err := c.Run(t.Context(), remote.Order{Args: []string{"x"}, Terminal: terminal}, nil, &out, io.Discard)
+				status, err := c.Run(ctx, remote.Order{Args: []string{"x"}, Terminal: terminal}, nil, &out, io.Discard)
 				if status != 0 || err != nil || strings.TrimSpace(out.String()) != "here" {
 					t.Errorf("exit status %d, %v: %s", status, err, out.String())
 				}
@@ -452,7 +466,6 @@ func TestLeftOver(t *testing.T) {
 // it, and nothing is left behind.
 func TestUploads(t *testing.T) {
 	d := newDesk(t, `for last; do :; done; wc -c <"$last"`)
-	d.console.stall = 300 * time.Millisecond
 	given := d.token(d.people, "ci", contract.RoleBuild, time.Now().Add(time.Hour))
 	c, file, limit := d.client(given), filepath.Join(d.dir, "file"), int(d.console.MaxUpload)
 	upload := func(size int) (string, error) {
@@ -518,6 +531,8 @@ func TestUploads(t *testing.T) {
 		"silent": func(net.Conn) {},
 	} {
 		t.Run(name, func(t *testing.T) {
+			defer func(was time.Duration) { d.console.stall = was }(d.console.stall)
+			d.console.stall = 300 * time.Millisecond // only here: on a busy machine an honest sender pauses that long
 			conn := d.sends(given, 90_000)
 			go sends(conn)
 			answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -530,7 +545,7 @@ func TestUploads(t *testing.T) {
 		})
 	}
 	t.Run("many at once", func(t *testing.T) {
-		d.console.stall = time.Minute
+		d.console.stall = awaitTime
 		var conns []net.Conn
 		for i := range maxStored + 1 {
 			if i%maxUploads == 0 {
@@ -617,7 +632,7 @@ func (d *desk) sends(given string, size int) net.Conn {
 	conn, err := tls.Dial("tcp", d.server.Listener.Addr().String(), &tls.Config{InsecureSkipVerify: true})
 	d.must(err)
 	d.t.Cleanup(func() { conn.Close() })
-	d.must(conn.SetDeadline(time.Now().Add(time.Minute))) // only what fails comes near it
+	d.must(conn.SetDeadline(time.Now().Add(awaitTime)))
 	_, err = fmt.Fprintf(conn, "POST /shops/uploads HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\n"+
 		"Content-Length: %d\r\n\r\n", given, size)
 	d.must(err)
@@ -716,7 +731,7 @@ func TestPages(t *testing.T) {
 	}
 	status, page := ask(one, "POST", "/shops/run", run, own)
 	job, _, _ := strings.Cut(page, " ")
-	for end := time.Now().Add(time.Minute); !strings.Contains(page, "Yes</button>") && time.Now().Before(end); {
+	for end := time.Now().Add(awaitTime); !strings.Contains(page, "Yes</button>") && time.Now().Before(end); {
 		status, page = ask(one, "GET", job, nil, "")
 	}
 	if status != 200 || !strings.Contains(page, "sluice update hello -from canary") {
@@ -727,7 +742,7 @@ func TestPages(t *testing.T) {
 	_, page = ask(one, "POST", job, answer, own) // a second click
 	until := func(what string) {
 		t.Helper()
-		for end := time.Now().Add(time.Minute); !strings.Contains(page, what); _, page = ask(one, "GET", job, nil, "") {
+		for end := time.Now().Add(awaitTime); !strings.Contains(page, what); _, page = ask(one, "GET", job, nil, "") {
 			if time.Now().After(end) {
 				t.Fatalf("it never says %q: %s", what, page)
 			}

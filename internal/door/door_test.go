@@ -236,8 +236,14 @@ func TestFaults(t *testing.T) {
 	}
 }
 
+// How long raw waits for an answer.
+const (
+	mayStaySilent = 3 * time.Second
+	mustAnswer    = 5 * time.Minute // only what fails comes near it
+)
+
 // raw sends bytes and returns the status of the answer; 0: no answer.
-func (h *house) raw(cert *tls.Certificate, text string) int {
+func (h *house) raw(cert *tls.Certificate, text string, patience time.Duration) int {
 	h.t.Helper()
 	config := &tls.Config{InsecureSkipVerify: true}
 	if cert != nil {
@@ -249,7 +255,7 @@ func (h *house) raw(cert *tls.Certificate, text string) int {
 		return 0
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(3 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(patience))
 	if _, err := io.WriteString(conn, text); err != nil {
 		return 0
 	}
@@ -436,7 +442,7 @@ func TestHostileRequests(t *testing.T) {
 	for name, try := range tries {
 		few <- true
 		all.Go(func() { // no answer is one too
-			if status := h.raw(try.cert, try.text); status != 0 &&
+			if status := h.raw(try.cert, try.text, mayStaySilent); status != 0 &&
 				(status < 400 || status >= 500 && status != http.StatusHTTPVersionNotSupported) {
 				t.Errorf("%s: %d", name, status)
 			}
@@ -447,7 +453,7 @@ func TestHostileRequests(t *testing.T) {
 	if asked := h.store.asked.Load() - before; asked != 0 {
 		for name, try := range tries {
 			before := h.store.asked.Load()
-			if h.raw(try.cert, try.text); h.store.asked.Load() != before {
+			if h.raw(try.cert, try.text, mayStaySilent); h.store.asked.Load() != before {
 				t.Errorf("%s: the store was asked", name)
 			}
 		}
@@ -462,13 +468,13 @@ func TestHostileRequests(t *testing.T) {
 		"a wait for what has changed": {"GET /control/serial?wait=60s HTTP/1.1\r\n" + host + auth +
 			"If-None-Match: \"old\"\r\n\r\n", nil}} {
 		t.Run(name, func(t *testing.T) {
-			if status := h.raw(try.cert, try.text); status != 200 && status != 204 {
+			if status := h.raw(try.cert, try.text, mustAnswer); status != 200 && status != 204 {
 				t.Error(status)
 			}
 		})
 	}
-	if status := h.raw(nil,
-		"GET /fleets/acme/control/serial HTTP/1.1\r\n"+host+"Authorization: Bearer "+acme+"\r\n\r\n"); status != 200 {
+	ofFleet := "GET /fleets/acme/control/serial HTTP/1.1\r\n" + host + "Authorization: Bearer " + acme + "\r\n\r\n"
+	if status := h.raw(nil, ofFleet, mustAnswer); status != 200 {
 		t.Errorf("a fleet's own: %d", status)
 	}
 }
@@ -509,14 +515,16 @@ func TestBell(t *testing.T) {
 		}
 		h.door.bells.mu.Unlock()
 	}
+	began := time.Now()
 	before := h.store.asked.Load()
 	select {
 	case err := <-heard:
 		t.Fatalf("answered before it rang: %v", err)
 	case <-time.After(50 * h.door.Poll): // fifty looks
 	}
-	if asked := h.store.asked.Load() - before; asked > 60 {
-		t.Errorf("%d boxes wait, and the store is asked %d times", boxes, asked)
+	asked := h.store.asked.Load() - before
+	if looks := int64(time.Since(began) / h.door.Poll); asked > looks+10 { // a busy machine waits longer than it was told
+		t.Errorf("%d boxes wait for %d looks, and the store is asked %d times", boxes, looks, asked)
 	}
 	ring("two")
 	for range boxes {
@@ -562,7 +570,7 @@ func TestRates(t *testing.T) {
 	h.door.strangers = serve.Limits{Burst: 10}
 	statuses := map[int]int{}
 	for range 100 {
-		statuses[h.raw(nil, "GET /control/serial HTTP/1.1\r\nHost: x\r\n\r\n")]++
+		statuses[h.raw(nil, "GET /control/serial HTTP/1.1\r\nHost: x\r\n\r\n", mustAnswer)]++
 	}
 	if statuses[http.StatusTooManyRequests] < 50 {
 		t.Errorf("strangers: %v", statuses)

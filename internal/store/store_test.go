@@ -194,7 +194,7 @@ func startS3(t *testing.T) string {
 			return
 		}
 		stop = func() { _ = cmd.Process.Kill(); _ = cmd.Wait(); os.RemoveAll(dir) }
-		for range 200 {
+		for end := time.Now().Add(5 * time.Minute); time.Now().Before(end); {
 			c, err := net.Dial("tcp", s3addr)
 			if s3err = err; err == nil {
 				c.Close()
