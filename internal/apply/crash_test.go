@@ -25,12 +25,16 @@ import (
 	"sluice/internal/record"
 	"sluice/internal/unit"
 	"sluice/test/fault"
+	"sluice/test/sample"
 	"sluice/test/tree"
 )
 
 // Every durable operation and every call of the manager is a point at which a run can die. What
 // a death leaves there is recovered, and the recovery can die at each of its own points, and is
 // recovered again. Deaths that leave the same state are one: recovery knows nothing else.
+//
+// The recoveries of one scenario mostly take the same steps. `make test` dies in the transaction at every point, and
+// at each step of the recoveries once. `make exhaustive` dies at each step of each recovery.
 
 // A scenario is a transaction to die in.
 type scenario struct {
@@ -436,17 +440,25 @@ func TestCrash(t *testing.T) {
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			c := &crashes{t: t, s: s, dir: tree.InMemory(t), seen: map[string]bool{}}
+			c := &crashes{t: t, s: s, dir: tree.InMemory(t), seen: map[string]bool{}, steps: map[step]bool{}}
 			base := newBoxOf(t, s.component)
 			s.prepare(base)
 			points := c.run(base)
 			t.Logf("SHOW %s: %d of %d end on exactly one build", s.name, c.ends-c.failed, c.ends)
 			t.Logf("%d points; %d states that one death or two leave, each recovered after a kill and after a power cut",
 				points, len(c.seen))
+			if testing.Short() {
+				return
+			}
+			if points < s.points {
+				t.Errorf("%d points, there were %d: what is not counted any more?", points, s.points)
+			}
 			// How often a gate looks depends on the machine, and so do a few states.
-			if !testing.Short() && (points < s.points || len(c.seen) < s.states*9/10) {
-				t.Errorf("%d points and %d states, there were %d and %d: what is not counted any more?", points, len(c.seen),
-					s.points, s.states)
+			if sample.Exhaustive() && len(c.seen) < s.states*9/10 {
+				t.Errorf("%d states, there were %d: what is not counted any more?", len(c.seen), s.states)
+			}
+			if !sample.Exhaustive() && len(c.steps) == 0 {
+				t.Error("no recovery has died")
 			}
 		})
 	}
@@ -458,8 +470,15 @@ type crashes struct {
 	dir          string
 	n            int             // folders made
 	seen         map[string]bool // states that have been recovered, or will be
+	steps        map[step]bool   // of recoveries, at which one has died
 	todo         []death
 	ends, failed int
+}
+
+// A step is an operation of a recovery, told apart by the phase that is recovered and by the operation before it.
+type step struct {
+	phase               contract.Phase
+	previous, operation string
 }
 
 // A death is a box as one or two deaths have left it, and what it has to end on.
@@ -524,12 +543,23 @@ func (c *crashes) recover(d death, target string, boot bool) {
 // two operations, and does nothing else. What was met before is recovered once.
 func (c *crashes) watch(b *testbox, last death, committed func() bool) {
 	same := false
+	var at step
+	if j := record.Optional[contract.Journal](b.state, layout.Journal); j != nil {
+		at.phase = j.Phase
+	}
 	b.faults().Seen = func(n int, op, object string) {
 		was := same
 		// After these all is as before, except in files that have no name yet, which nobody reads.
 		same = op == "write" || op == "fsync" || op == "fsync folder"
 		if was || testing.Short() && n%shortStep != 1 {
 			return
+		}
+		at.previous, at.operation = at.operation, op+" "+strings.TrimPrefix(object, string(b.root))
+		if last.nth > 0 && !sample.Exhaustive() {
+			if c.steps[at] {
+				return
+			}
+			c.steps[at] = true
 		}
 		d := death{committed: committed(), nth: last.nth + 1,
 			where: strings.TrimPrefix(fmt.Sprintf("%s; died at %d, %s %s", last.where, n, op, filepath.Base(object)), "; ")}

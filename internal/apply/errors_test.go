@@ -15,6 +15,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/record"
 	"sluice/test/fault"
+	"sluice/test/sample"
 	"sluice/test/tree"
 )
 
@@ -22,8 +23,21 @@ import (
 // one and every later one, until somebody puts it right. The box ends on
 // exactly one build, what is told says whose fault it was, and the next try
 // succeeds.
+//
+// `make test` fails each operation of each scenario in one of the ways, in turn.
+// Scenarios share most operations, and each begins with another way.
 func TestDiskErrors(t *testing.T) {
-	for _, s := range scenarios {
+	ways := []struct {
+		errno   unix.Errno
+		word    outcome.Word
+		lasting bool
+	}{
+		{unix.ENOSPC, outcome.NoSpace, false},
+		{unix.ENOSPC, outcome.NoSpace, true},
+		{unix.EIO, outcome.IO, false},
+		{unix.EROFS, outcome.IO, true},
+	}
+	for i, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			c := &crashes{t: t, s: s, dir: tree.InMemory(t)}
@@ -33,19 +47,14 @@ func TestDiskErrors(t *testing.T) {
 			counting, gone := c.fork(base, counter, s.bad)
 			_ = s.act(counting)
 			gone()
-			for _, e := range []struct {
-				errno   unix.Errno
-				word    outcome.Word
-				lasting bool
-			}{{unix.ENOSPC, outcome.NoSpace, false}, {unix.ENOSPC, outcome.NoSpace, true}, {unix.EIO, outcome.IO, false},
-				{unix.EROFS, outcome.IO, true}} {
+			for way, e := range ways {
 				t.Run(fmt.Sprintf("%s, lasting %v", e.word, e.lasting), func(t *testing.T) {
 					c.t, base.t = t, t
-					step := 1
+					stride := len(ways)
 					if testing.Short() {
-						step = shortStep
+						stride = shortStep
 					}
-					for n := 1; n <= counter.Count(); n += step {
+					for n := range sample.Points(counter.Count(), stride, i+way) {
 						c.diskError(base, n, e.errno, e.word, e.lasting)
 					}
 				})

@@ -3,21 +3,18 @@ package apply
 import (
 	"context"
 	"errors"
-	"flag"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"sluice/test/cut"
 	"sluice/test/fault"
+	"sluice/test/sample"
 )
 
-// How many of the points TestPowerCut cuts at; `make powercut` cuts at every
-// one.
-var (
-	cutExt4 = flag.Int("cut-ext4", 4, "cut the power at every nth point, on ext4")
-	cutXFS  = flag.Int("cut-xfs", 12, "cut the power at every nth point, on xfs")
-)
+// cutStrides says how far apart the points are at which `make test` cuts the power on each filesystem.
+// `make powercut` cuts it at every one.
+var cutStrides = map[string]int{"ext4": 4, "xfs": 12}
 
 // A trio is a box's disk: /opt, /etc and /data are three filesystems. On one,
 // a folder's fsync that is missing only loses the end of what was done, and
@@ -70,7 +67,7 @@ func (r *trio) boot(b *testbox) *testbox {
 // Where the recovery of a kill has ended, it is cut too: what that life only
 // saw done has to be durable as well.
 func TestPowerCut(t *testing.T) {
-	for kind, every := range map[string]*int{"ext4": cutExt4, "xfs": cutXFS} {
+	for kind, stride := range cutStrides {
 		for _, s := range scenarios {
 			t.Run(kind+" "+s.name, func(t *testing.T) {
 				t.Parallel()
@@ -90,7 +87,7 @@ func TestPowerCut(t *testing.T) {
 					}
 				}
 				total := countPoints(r.lay(base, &fault.Points{}, s.bad), s)
-				for n := 1; n <= total; n += *every {
+				for n := range sample.Points(total, stride, 0) {
 					where, power := "", (*cut.Disk).Cut
 					if cuts%4 == 0 { // two cuts a point
 						power = (*cut.Disk).CutLate
