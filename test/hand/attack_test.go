@@ -442,6 +442,7 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 }
 
 func TestAttacks(t *testing.T) {
+	t.Parallel()
 	gateway := os.Getenv("VERSITYGW")
 	if gateway == "" {
 		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")

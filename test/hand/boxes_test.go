@@ -12,6 +12,7 @@ import (
 // A name belongs to the box that an operator has accepted: neither another machine with the
 // deployment file gets it, nor whoever writes to the store too. `sluice forget` sets it free.
 func TestANameBelongsToOneBox(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.step("fetch once", 0, "")
 	status := func(says ...string) {

@@ -91,6 +91,7 @@ func (d *desk) joins(name string, args ...string) string {
 
 // Whoever holds nothing works through a console as if he held all, as far as he may.
 func TestConsole(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	d := openDesk(w)
@@ -181,6 +182,7 @@ func TestConsole(t *testing.T) {
 // Whoever joins has his token, and an address that he may have mistyped, or copied from his browser. Another deployment
 // that this machine knows stays what it is.
 func TestJoinConsole(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	d := openDesk(w)
 	home := d.joins("ann", "-role", "owner")
@@ -239,6 +241,7 @@ func (d *desk) kill() {
 // The console is killed at each step of an update, and started again. The command says that to run it again is safe,
 // and so it is: the history has one entry, the store has whole bundles, and boxes are told.
 func TestConsoleIsKilled(t *testing.T) {
+	t.Parallel()
 	gateway := os.Getenv("VERSITYGW")
 	if gateway == "" {
 		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")

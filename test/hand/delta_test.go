@@ -18,6 +18,7 @@ import (
 
 // A box downloads what has changed, and no more. If that is no use, the whole bundle comes instead.
 func TestDelta(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	program, err := os.ReadFile(filepath.Join(bin, "verify"))
 	w.must(err)
@@ -111,6 +112,7 @@ func TestDelta(t *testing.T) {
 }
 
 func TestDeltaByHand(t *testing.T) {
+	t.Parallel()
 	w, dir := newWorld(t), t.TempDir()
 	old, new, delta, out := "/bin/true", "/bin/false", filepath.Join(dir, "delta"), filepath.Join(dir, "out")
 	w.ok("sluice", "delta", "make", old, new, "-o", delta)

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -44,10 +45,7 @@ func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "sluice-hand-")
 	if err == nil {
 		bin = dir
-		c := exec.Command("go", "build", "-o", bin, "sluice/cmd/...")
-		c.Env = append(os.Environ(), "CGO_ENABLED=0")
-		c.Stderr = os.Stderr
-		err = c.Run()
+		err = installPrograms()
 	}
 	code := 1
 	if err == nil {
@@ -57,6 +55,24 @@ func TestMain(m *testing.M) {
 	}
 	os.RemoveAll(dir)
 	os.Exit(code)
+}
+
+// installPrograms copies the programs from BIN, or else builds them. Other users run them too, and may not reach BIN.
+func installPrograms() error {
+	c := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", bin, "sluice/cmd/...")
+	if built := os.Getenv("BIN"); built != "" {
+		programs, err := os.ReadDir("../../cmd")
+		if err != nil {
+			return err
+		}
+		c = exec.Command("install", "-t", bin)
+		for _, program := range programs {
+			c.Args = append(c.Args, filepath.Join(built, program.Name()))
+		}
+	}
+	c.Env = append(os.Environ(), "CGO_ENABLED=0")
+	c.Stderr = os.Stderr
+	return c.Run()
 }
 
 // A world is a deployment and one box of it, by hand.
@@ -196,6 +212,9 @@ func (w *world) write(name, text string, mode fs.FileMode) {
 	w.t.Helper()
 	at := filepath.Join(w.dir, name)
 	w.must(os.MkdirAll(filepath.Dir(at), 0o755))
+	// A child that another test forks meanwhile would hold the file open for writing, and then nobody can execute it.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	w.must(os.WriteFile(at, []byte(text), mode))
 }
 
@@ -332,6 +351,7 @@ func (w *world) unchanged(do func(), but ...string) {
 }
 
 func TestAPromoteByHand(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -380,6 +400,7 @@ func (w *world) putPointer(data []byte) {
 // Every wrong pointer is refused by verify, in incoming/, and by stage, that
 // gets it from the store itself, each with its word.
 func TestWrongPointers(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -446,6 +467,7 @@ func TestWrongPointers(t *testing.T) {
 }
 
 func TestWrongHints(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -567,6 +589,7 @@ func (w *world) promoteObject(version string, object []byte, tarSize int64, mani
 }
 
 func TestWrongBundles(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -631,6 +654,7 @@ func TestWrongBundles(t *testing.T) {
 // An object that is not the signed one: of the same size, one byte longer,
 // one byte shorter. Then the signed one goes through.
 func TestWrongObjects(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	p := w.promote(w.bundle("1", script("1")))
 	path := filepath.Join(w.bucket, p.Payload.Current.Artifacts[contract.Here()].Key)
@@ -679,6 +703,7 @@ func TestWrongObjects(t *testing.T) {
 }
 
 func TestMutated(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.craft("1", func(*contract.Manifest, *[]entry) {})
 	w.roll()
@@ -698,6 +723,7 @@ func TestMutated(t *testing.T) {
 
 // A version command that lies, hangs, floods or forks ends its release.
 func TestVersionCommands(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]string{
 		"lies":                  "#!/bin/sh\necho edge 2.1\n",
 		"says nothing":          "#!/bin/sh\n",
@@ -731,6 +757,7 @@ func TestVersionCommands(t *testing.T) {
 
 // A channel that a box is moved to may be older than the one it leaves.
 func TestChannels(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	one, two := w.bundle("1", script("1")), w.bundle("2", script("2"))
 	w.promote(one) // stable, older
@@ -752,6 +779,7 @@ func TestChannels(t *testing.T) {
 }
 
 func TestNeeds(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.craft("1", func(m *contract.Manifest, _ *[]entry) {
 		m.Needs = map[contract.Component]contract.OneOf{"sluice": {"7"}}
@@ -771,6 +799,7 @@ func TestNeeds(t *testing.T) {
 // A box that is held, or outside its window, has everything ready and shows it. Its owner decides, and
 // whoever promotes what can't wait; but nothing counts above a hold.
 func TestReadyAndWaiting(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	on := []string{"-root", string(w.root)}
 	ready := func() {
@@ -838,6 +867,7 @@ func TestReadyAndWaiting(t *testing.T) {
 }
 
 func TestDryRunMovesNothing(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.step("fetch once", 0, "")
@@ -852,6 +882,7 @@ func TestDryRunMovesNothing(t *testing.T) {
 
 // What is not confirmed is not mirrored: a version would be taken for ever.
 func TestNothingIsMirroredUnasked(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	file := w.bundle("1", script("1"))
 	for name, args := range map[string][]string{"nobody to ask": {"update", "-file", file},
@@ -871,6 +902,7 @@ func TestNothingIsMirroredUnasked(t *testing.T) {
 
 // A set that is kept and was damaged is brought again when it is wanted.
 func TestDamagedOldSetIsBroughtAgain(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -893,6 +925,7 @@ func TestDamagedOldSetIsBroughtAgain(t *testing.T) {
 // Enrolling again after a first try that failed tries again, and says so if it
 // fails again.
 func TestEnrollAgain(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	second := layout.Root(filepath.Join(w.dir, "second"))
 	args := []string{"enroll", filepath.Join(w.dir, "deployment.json"), "-root", string(second), "-label", "box-2"}
@@ -915,6 +948,7 @@ func TestEnrollAgain(t *testing.T) {
 
 // The deployment's watermark holds already for the first pointer.
 func TestEnrollKnowsReplays(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	data, err := os.ReadFile(filepath.Join(w.dir, "deployment.json"))
 	w.must(err)
@@ -938,6 +972,7 @@ func TestEnrollKnowsReplays(t *testing.T) {
 // no way back. The box brings its good build again, which only the pointer's history has
 // by now, and then the new one is tried.
 func TestDamagedGoodSetIsBroughtAgain(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(set string) error{
 		"changed": func(set string) error { return os.WriteFile(filepath.Join(set, "bin/edge"), []byte("rotten"), 0o755) },
 		"gone":    os.RemoveAll,
@@ -976,6 +1011,7 @@ func TestDamagedGoodSetIsBroughtAgain(t *testing.T) {
 
 // Upkeep finds the damage, and the box mends itself without a promote.
 func TestHealedByItself(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -1004,6 +1040,7 @@ func mustApplied(w *world) contract.Applied {
 // On a small /opt a third release fits, since what only Sluice itself still keeps goes
 // first: the build before the good one, and one that was staged and overtaken.
 func TestThirdReleaseOnASmallOpt(t *testing.T) {
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("mounting a small filesystem needs root")
 	}

@@ -11,6 +11,7 @@ import (
 
 // Every flag that -help lists is in the program's man page.
 func TestManPagesNameEveryFlag(t *testing.T) {
+	t.Parallel()
 	sluice := []string{"sluice trust"}
 	for _, verb := range commands(t) {
 		sluice = append(sluice, "sluice "+verb)
@@ -46,6 +47,7 @@ func TestManPagesNameEveryFlag(t *testing.T) {
 }
 
 func TestUsageErrors(t *testing.T) {
+	t.Parallel()
 	for line, c := range map[string]struct {
 		status int
 		says   string
@@ -96,6 +98,7 @@ func TestUsageErrors(t *testing.T) {
 
 // A key that nothing reads may be a misspelt restriction.
 func TestUnknownKeys(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	conf := filepath.Join(string(w.root), "etc/sluice/box.conf")
 	data, err := os.ReadFile(conf)
@@ -110,6 +113,7 @@ func TestUnknownKeys(t *testing.T) {
 }
 
 func TestKeysAreNotOverwrittenNorShown(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	name := filepath.Join(w.dir, "key")
 	if status, out := run(t, "sluice", "keygen", "-o", name); status != 1 || !strings.Contains(out, "never overwritten") {
@@ -128,6 +132,7 @@ func TestKeysAreNotOverwrittenNorShown(t *testing.T) {
 
 // Every command line in the docs has a verb and flags that there are, and every verb is in the docs.
 func TestDocsHaveRealCommands(t *testing.T) {
+	t.Parallel()
 	verbs := map[string]bool{"sluice help": true, "sluice version": true, "sluice trust": true, "sluice delta": true}
 	programs := strings.Fields("sluice sluice-door sluice-console fetch verify stage apply recover upkeep")
 	told := map[string]bool{}

@@ -14,6 +14,7 @@ import (
 
 // An operator looks back, goes back, and gives everybody what canary has.
 func TestLookingBack(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	shows := func(args, pattern string) {
 		t.Helper()

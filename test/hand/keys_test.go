@@ -18,6 +18,7 @@ import (
 // When a key is removed, what it vouched for last is no longer a watermark. The floors of the
 // trust document keep what the other keys signed before from counting again.
 func TestNoBoxGoesBackWhenAKeyIsRemoved(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	keys := []string{w.own(), "", ""}
 	keys[1], _ = w.keypair("bob")
@@ -91,6 +92,7 @@ func TestNoBoxGoesBackWhenAKeyIsRemoved(t *testing.T) {
 // A build server has a key for one channel of one component. Boxes and the command accept it
 // for that, and for nothing else.
 func TestAKeyForOneChannel(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	one, two := w.bundle("1", script("1")), w.bundle("2", script("2"))
 	w.promote(one, "-expires", "36h")
@@ -221,6 +223,7 @@ func TestAKeyForOneChannel(t *testing.T) {
 
 // A thief's promote was staged, and then his key is removed: root does not install it after all.
 func TestWhatNoLongerCountsIsNotApplied(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	one := w.bundle("1", script("1"))
 	w.promote(one)

@@ -20,6 +20,7 @@ import (
 // Whatever becomes of the answer to the write of a pointer, on the way from a real
 // S3 server: the command says which of the three it is, and the history has one entry.
 func TestLostAnswersOfAnS3Server(t *testing.T) {
+	t.Parallel()
 	w, m := behindMallory(t)
 	through := s3URL("bucket", strings.TrimPrefix(m.URL, "http://"))
 	w.promote(w.bundle("1", script("1")))
@@ -86,6 +87,7 @@ func TestLostAnswersOfAnS3Server(t *testing.T) {
 
 // Whoever stops a promote while its pointer is written hears what became of it, and boxes hear of it, too.
 func TestStoppedWhileItWrites(t *testing.T) {
+	t.Parallel()
 	w, m := behindMallory(t)
 	update := command(t, homes(t), "sluice", "update", "-store", s3URL("bucket", strings.TrimPrefix(m.URL, "http://")),
 		"-key", w.own()+".key", "-file", w.bundle("1", script("1")), "-yes")
@@ -113,6 +115,7 @@ func TestStoppedWhileItWrites(t *testing.T) {
 // A promote stops when the operator's clock is far off that of the store: promotes
 // are ordered by their times.
 func TestClockOffTheStores(t *testing.T) {
+	t.Parallel()
 	w, m := behindMallory(t)
 	file := w.bundle("1", script("1"))
 	for off, status := range map[time.Duration]int{-6 * time.Minute: 78, 6 * time.Minute: 78, -4 * time.Minute: 0,
@@ -140,6 +143,7 @@ func TestClockOffTheStores(t *testing.T) {
 
 // A store that stops in the middle of a body is given up by everybody who reads one.
 func TestStoreThatStopsInABody(t *testing.T) {
+	t.Parallel()
 	w, m := behindMallory(t)
 	through := s3URL("bucket", strings.TrimPrefix(m.URL, "http://"))
 	deployment, err := os.ReadFile(filepath.Join(w.dir, "deployment.json"))

@@ -26,6 +26,7 @@ import (
 	"sluice/internal/store"
 	"sluice/internal/token"
 	"sluice/internal/trust"
+	"sluice/test/sample"
 	"sluice/test/signed"
 	"sluice/test/suite"
 )
@@ -225,14 +226,16 @@ func (c *crowd) count(pass func(*member) bool) int {
 	return n
 }
 
-// 200 boxes over one door: a promote with a spread follows the plan that was printed,
-// and a bad release is halted after three, and those that had begun.
+// 200 boxes over one door, of which `make test` has a fifth: a promote with a spread follows the plan that was
+// printed, and a bad release is halted after three, and those that had begun.
 func TestTwoHundredBoxes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("200 boxes take a minute")
+		t.Skip("it waits for two spreads")
 	}
 	t.Parallel()
-	const boxes, spread, halt = 200, 30 * time.Second, 3
+	const halt = 3
+	boxes := sample.Size(40, 200)
+	spread := time.Duration(boxes) * 150 * time.Millisecond
 	w := newWorld(t)
 	g := openGate(w)
 	c := gather(w, g, boxes)
@@ -299,7 +302,7 @@ func TestTwoHundredBoxes(t *testing.T) {
 	fresh, err := w.op.New(ctx)
 	w.must(err)
 	w.must(w.op.Accept(ctx, fresh))
-	status, out = update("-file", three, "-spread", "10m", "-halt-after", fmt.Sprint(halt))
+	status, out = update("-file", three, "-spread", (20 * spread).String(), "-halt-after", fmt.Sprint(halt))
 	if status != 1 || !strings.Contains(out, "halted: ") || !strings.Contains(out, "2 is current again") {
 		t.Errorf("exit status %d: %s", status, out)
 	}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"iter"
 	"maps"
 	"os"
 	"os/exec"
@@ -31,6 +32,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/trust"
+	"sluice/test/sample"
 	"sluice/test/signed"
 	"sluice/test/tree"
 )
@@ -429,6 +431,7 @@ type field struct {
 	bucket  string // the prepared one
 	buckets atomic.Int64
 	at      func(name string) (dir, url string) // where a copy of it goes
+	stride  int                                 // between the lies that `make test` tells to one use of a verb
 	boxes   sync.Map                            // what a box runs after it has seen a store, by that store
 }
 
@@ -562,6 +565,7 @@ func (f *field) box(l *liar) string {
 // command would not have signed without the lie, the operator's machine remembers nothing that
 // is not true, and a box installs nothing else.
 func TestWhoeverHoldsOnlyTheBucket(t *testing.T) {
+	t.Parallel()
 	all := commands(t)
 	for _, verb := range all {
 		if _, there := uses[verb]; !there {
@@ -572,7 +576,7 @@ func TestWhoeverHoldsOnlyTheBucket(t *testing.T) {
 		t.Errorf("%d verbs, but the help has %d", len(uses), len(all))
 	}
 	s := besieged(t)
-	fields := map[string]*field{"folder": {siege: s, bucket: s.bucket, at: func(name string) (string, string) {
+	fields := map[string]*field{"folder": {siege: s, bucket: s.bucket, stride: 1, at: func(name string) (string, string) {
 		dir := filepath.Join(s.dir, "buckets", name)
 		return dir, "file://" + dir
 	}}}
@@ -581,8 +585,11 @@ func TestWhoeverHoldsOnlyTheBucket(t *testing.T) {
 		fields["s3"] = s.overS3(gateway)
 	}
 	for kind, f := range fields {
-		for verb, ways := range uses {
-			for i, args := range ways {
+		nth := 0
+		for _, verb := range slices.Sorted(maps.Keys(uses)) {
+			for i, args := range uses[verb] {
+				nth++
+				told := f.lies(nth)
 				name := strings.TrimRight(fmt.Sprint(strings.ReplaceAll(verb, " ", "-"), strings.Repeat("+", i)), " ")
 				t.Run(kind+"/"+name, func(t *testing.T) {
 					t.Parallel()
@@ -600,13 +607,13 @@ func TestWhoeverHoldsOnlyTheBucket(t *testing.T) {
 						anew.use(verb, args)
 						maps.Copy(may, anew.said())
 					}
-					for lie, tell := range lies {
+					for lie := range told {
 						if verb == "init" && i > 0 && lie == "nothing at all" {
 							continue // another deployment begins
 						}
 						t.Run(strings.ReplaceAll(lie, " ", "_"), func(t *testing.T) {
 							l := f.liar(t)
-							tell(l)
+							lies[lie](l)
 							status, out := l.use(verb, args)
 							t.Logf("sluice %s %s: exit status %d: %s", verb, args, status, out)
 							for text := range l.said() {
@@ -650,9 +657,22 @@ func (s *siege) overS3(gateway string) *field {
 			s.must(err)
 		}
 	}
-	return &field{siege: s, bucket: filepath.Join(dir, "prepared"), at: func(name string) (string, string) {
-		return filepath.Join(dir, name), s3URL(name, address)
-	}}
+	at := func(name string) (string, string) { return filepath.Join(dir, name), s3URL(name, address) }
+	// What a verb believes does not depend on the kind of store, and a folder gets every lie. Here each use of a verb
+	// gets two, and each lie is told to three.
+	return &field{siege: s, bucket: filepath.Join(dir, "prepared"), stride: 11, at: at}
+}
+
+// lies yields the names of the lies that are told to the nth use of a verb.
+func (f *field) lies(nth int) iter.Seq[string] {
+	names := slices.Sorted(maps.Keys(lies))
+	return func(yield func(string) bool) {
+		for n := range sample.Points(len(names), f.stride, nth) {
+			if !yield(names[n-1]) {
+				return
+			}
+		}
+	}
 }
 
 // commands lists all verbs, as the command's own help does.

@@ -27,6 +27,7 @@ const (
 )
 
 func TestPeakMemory(t *testing.T) {
+	t.Parallel()
 	if _, err := os.Stat("/usr/bin/time"); err != nil {
 		t.Skip("needs the package time: ", err)
 	}
@@ -124,7 +125,7 @@ func serveS3(t *testing.T, gateway, dir string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Process.Kill(); _ = c.Wait() })
-	for range 200 {
+	for end := time.Now().Add(awaitTime); time.Now().Before(end); {
 		if conn, err := net.Dial("tcp", address); err == nil {
 			conn.Close()
 			return address

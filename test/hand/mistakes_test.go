@@ -31,6 +31,7 @@ var (
 
 // Each mistake is told in a way that names the thing and what to do next, and changes nothing.
 func TestMistakes(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.accepts()
 	w.promote(w.bundle("1", script("1")))

@@ -12,6 +12,7 @@ import (
 // What an operator said yes to is done, or nothing: others work on the same channel while the
 // question stands.
 func TestWhileAQuestionStands(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	files := map[string]string{}
 	for _, v := range []string{"1", "2", "3", "4", "5"} {
@@ -73,6 +74,7 @@ func TestWhileAQuestionStands(t *testing.T) {
 // Boxes that fail send the channel back to what the promote has replaced, and no further: a captured
 // one says that it failed, whatever was promoted.
 func TestHaltGoesBackOneRelease(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	one, two, three := w.bundle("1", script("1")), w.bundle("2", script("2")), w.bundle("3", script("3"))
 	w.promote(one)
@@ -109,6 +111,7 @@ func TestHaltGoesBackOneRelease(t *testing.T) {
 
 // Two operators are asked the same, and answer at the same moment: one promotes, and the other is told.
 func TestTwoAnswer(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	two := w.bundle("2", script("2"))
@@ -137,6 +140,7 @@ func TestTwoAnswer(t *testing.T) {
 
 // The question says whom a promote reaches, and -plan says the same.
 func TestQuestionShowsTheAnswer(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	reports := func(label contract.Label, held bool) {
@@ -187,6 +191,7 @@ func TestQuestionShowsTheAnswer(t *testing.T) {
 
 // Whoever stops a guard hears that nobody halts the promote now, and the command that does so again.
 func TestGuardAgain(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	runs := contract.ComponentStatus{Channel: "stable", Running: "1"}
@@ -219,6 +224,7 @@ func TestGuardAgain(t *testing.T) {
 
 // No box is to begin after the pointer has expired, also if its lifetime was given long ago.
 func TestASpreadOutlastsThePointer(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	key := []string{"-store", w.store.String(), "-key", w.own() + ".key"}
@@ -233,6 +239,7 @@ func TestASpreadOutlastsThePointer(t *testing.T) {
 
 // Who promotes again what somebody has gone back from is told so.
 func TestWhatWasRolledBack(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	key := []string{"-store", w.store.String(), "-key", w.own() + ".key", "-yes"}
 	w.promote(w.bundle("1", script("1")))

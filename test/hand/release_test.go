@@ -123,6 +123,7 @@ const other contract.Platform = "linux-riscv64"
 // A release is found, checked, mirrored and promoted; again it is safe, and what was
 // cut goes on where it was.
 func TestARelease(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	v := newVendor(w)
 	v.release("1", contract.Here(), other)
@@ -197,6 +198,7 @@ func TestARelease(t *testing.T) {
 // What is not what the vendor signed is not promoted, nor is anything of it mirrored;
 // and it is said what to do.
 func TestWrongReleases(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	v := newVendor(w)
 	v.release("1", contract.Here())

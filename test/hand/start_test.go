@@ -11,6 +11,7 @@ import (
 // At a terminal, `sluice init` asks what it needs. It promotes the programs of a box that were installed with the
 // command, and a box reads the deployment file from standard input.
 func TestStartAtATerminal(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t) // which has a bundle with the programs of a box
 	data, err := os.ReadFile(filepath.Join(bin, "sluice"))
 	w.must(err)
@@ -52,6 +53,7 @@ func version(t *testing.T) string {
 // The command replaces itself only by what the deployment's operator has signed, and only when the person
 // at the terminal wants that.
 func TestTheCommandReplacesItself(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	release := func(version string) string {
 		w.write("next/bin/sluice", "#!/bin/sh\necho I am "+version+": $*\n", 0o755)

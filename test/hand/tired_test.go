@@ -29,6 +29,7 @@ func (w *world) accepts() {
 
 // Nobody goes back to a release that every box has refused: neither a rollback nor a halt.
 func TestNobodyGoesBackToWhatFailed(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.accepts()
 	w.promote(w.bundle("1", script("1")))
@@ -52,6 +53,7 @@ func TestNobodyGoesBackToWhatFailed(t *testing.T) {
 
 // What a tired operator mistypes is told to him, and changes nothing.
 func TestMistyped(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	one := w.bundle("1", script("1"))
 	w.promote(one)
@@ -102,6 +104,7 @@ func TestMistyped(t *testing.T) {
 // A box that was forgotten by mistake comes back, one gets another name or another token, and an
 // enrolling that fails changes nothing.
 func TestEnrolledAgain(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.accepts()
 	deployment := filepath.Join(w.dir, "deployment.json")
@@ -190,6 +193,7 @@ func done(status int, out string) error {
 
 // -wait follows what a new setup rolls, and not only whether boxes know of it. Whoever is asked for a secret can stop.
 func TestSetWaits(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	runs := map[contract.Component]contract.ComponentStatus{"box": {Channel: "stable"},

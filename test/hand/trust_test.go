@@ -20,6 +20,7 @@ import (
 // A box that was off for twelve rotations, each of which takes every key out that
 // was there before, catches up in one go; with a link missing it says which.
 func TestTwelveRotations(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -78,6 +79,7 @@ func TestTwelveRotations(t *testing.T) {
 // A box that has nothing else to do moves its trust all the same, and nothing of it
 // rolls.
 func TestTrustMovesAtRest(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -111,6 +113,7 @@ func TestTrustMovesAtRest(t *testing.T) {
 
 // The verbs that can't work say what to do, and change nothing.
 func TestTrustVerbsRefuse(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	alice, _ := w.keypair("alice")
 	draft := filepath.Join(w.dir, "trust.json")
@@ -226,6 +229,7 @@ func (w *world) shell(commands string, env ...string) {
 
 // What docs/keys.md tells to do is done, word for word.
 func TestTheGuideOnKeys(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	for _, end := range []string{".key", ".pub"} {
@@ -263,6 +267,7 @@ func (w *world) operator() (home string, do func(commands string)) {
 // A stolen and a lost key are replaced by the words of the guide. Boxes then take what the new
 // key promotes, and nothing of the old one.
 func TestAKeyIsReplaced(t *testing.T) {
+	t.Parallel()
 	for title, before := range map[string]string{
 		"A key is stolen": "",
 		"A key is lost":   "mv ~/.config/sluice/default/recovery.key .; rm -r ~/.config",
@@ -287,6 +292,7 @@ func TestAKeyIsReplaced(t *testing.T) {
 
 // A deployment moves to another bucket by the words of the guide, and its boxes with it.
 func TestTheBucketMoves(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	_, do := w.operator()
 	do(strings.NewReplacer("/srv/bucket", w.dir+"/own", "/srv/new", w.dir+"/new").Replace(
@@ -301,6 +307,7 @@ func TestTheBucketMoves(t *testing.T) {
 // Enrolling again never takes a box back to an earlier trust document, whatever is
 // damaged, and a new component begins where the others are.
 func TestEnrollNeverGoesBack(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -341,6 +348,7 @@ func TestEnrollNeverGoesBack(t *testing.T) {
 
 // A new box is not enrolled from a pointer that has expired.
 func TestEnrollHeedsExpiry(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	p := w.promote(filepath.Join(w.dir, "sluice.tar.zst"), "-expires", "1s")
 	w.await("the pointer to expire", func() bool { return time.Now().After(p.Payload.ExpiresAt.Time) })

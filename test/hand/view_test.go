@@ -18,6 +18,7 @@ import (
 // The owner of a box sees what keeps it from its store, and a script sees that there
 // is something to see.
 func TestBoxShowsItsStore(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	at, conf := contract.At(time.Now()), w.root.Path(layout.BoxConf, "")
 	good, err := os.ReadFile(conf)
@@ -72,6 +73,7 @@ const nobody = "another boot/4194305"
 
 // The owner of a box is asked to recover a roll only if the box does not get on by itself.
 func TestBoxAsksForRecovery(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -106,6 +108,7 @@ func TestBoxAsksForRecovery(t *testing.T) {
 
 // A store that is away for a while does not end what watches it.
 func TestStatusWatchesOn(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -125,6 +128,7 @@ func TestStatusWatchesOn(t *testing.T) {
 
 // People without a console look at a page in a folder, and a web server can read it.
 func TestStatusWritesPage(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()
@@ -147,6 +151,7 @@ func TestStatusWritesPage(t *testing.T) {
 
 // Whoever waits for a promote hears of a box that runs it, and needs somebody all the same.
 func TestUpdateTellsWhatIsNotWell(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	at := contract.At(time.Now())
 	w.report(contract.Heartbeat{Label: "box-1", Components: map[contract.Component]contract.ComponentStatus{
@@ -162,6 +167,7 @@ func TestUpdateTellsWhatIsNotWell(t *testing.T) {
 
 // Whoever goes back can wait for the boxes, too.
 func TestRollbackWaits(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	key := []string{"-store", w.store.String(), "-key", w.own() + ".key", "-yes"}
 	for _, v := range []string{"1", "2"} {
@@ -177,6 +183,7 @@ func TestRollbackWaits(t *testing.T) {
 
 // What the good builds want true on a box is shown node by node, and as metrics.
 func TestBoxShowsItsNodes(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.promote(w.bundle("1", script("1")))
 	w.roll()

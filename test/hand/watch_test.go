@@ -46,6 +46,7 @@ func (w *world) heavy(version string) string {
 
 // Each row is a store, or a way to it, that is poor; what it promotes has to arrive.
 func TestPoorStores(t *testing.T) {
+	t.Parallel()
 	gateway := os.Getenv("VERSITYGW")
 	if gateway == "" {
 		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")

@@ -120,6 +120,7 @@ func putBack(w *world, _ *mallory) {
 
 // Each fault has a reason of its own, and none is unknown.
 func TestWhy(t *testing.T) {
+	t.Parallel()
 	gateway := os.Getenv("VERSITYGW")
 	if gateway == "" {
 		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")
