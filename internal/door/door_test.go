@@ -263,8 +263,7 @@ func (h *house) raw(cert *tls.Certificate, text string, patience time.Duration) 
 	if err != nil {
 		return 0
 	}
-	a.Body.Close()
-	return a.StatusCode
+	return a.StatusCode // closing the body would wait for it, and the answer to a HEAD has none
 }
 
 // Hostile paths, encodings, methods, headers and callers: each is refused before
@@ -555,25 +554,38 @@ func TestRates(t *testing.T) {
 		h.client(h.server.URL, h.identity(h.token("box-2", ""), nil))
 	ctx := context.Background()
 	var told error
-	for range 1000 {
-		if _, err := one.Get(ctx, "control/serial", 10, ""); errors.Is(err, store.ErrTransient) {
-			told = err
-			break
+	// Many at once: on a busy machine, one after the other would keep to the rate.
+	const atOnce = 50
+	for round := 0; told == nil && round < 20; round++ {
+		answers := make(chan error)
+		for range atOnce {
+			go func() {
+				_, err := one.Get(ctx, "control/serial", 10, "")
+				answers <- err
+			}()
+		}
+		for range atOnce {
+			if err := <-answers; errors.Is(err, store.ErrTransient) && strings.Contains(err.Error(), "429") {
+				told = err
+			}
 		}
 	}
-	if told == nil || !strings.Contains(told.Error(), "429") {
-		t.Errorf("%v", told)
+	if told == nil {
+		t.Error("it is never told that it asks too often")
 	}
 	if _, err := two.Get(ctx, "control/serial", 10, ""); !store.IsNotExist(err) {
 		t.Errorf("another caller: %v", err)
 	}
 	h.door.strangers = serve.Limits{Burst: 10}
+	const tries = 100
 	statuses := map[int]int{}
-	for range 100 {
+	began := time.Now()
+	for range tries {
 		statuses[h.raw(nil, "GET /control/serial HTTP/1.1\r\nHost: x\r\n\r\n", mustAnswer)]++
 	}
-	if statuses[http.StatusTooManyRequests] < 50 {
-		t.Errorf("strangers: %v", statuses)
+	allowed := h.door.strangers.Burst + int(time.Since(began).Seconds()*strangerRate) + 1
+	if tries-statuses[http.StatusTooManyRequests] > min(allowed, tries-1) {
+		t.Errorf("strangers: %v, and %d may pass", statuses, allowed)
 	}
 }
 
