@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -29,16 +30,6 @@ const BootTime = 3 * time.Minute
 // it left behind in the box may hold the pipe for ever.
 const pipeTime = 10 * time.Second
 
-// masked is what a host may have that a box does not want.
-var masked = strings.Fields(`
-systemd-logind.service systemd-journal-flush.service systemd-udevd.service
-systemd-udev-trigger.service systemd-update-utmp.service systemd-remount-fs.service
-systemd-timesyncd.service dev-hugepages.mount dev-mqueue.mount sys-fs-fuse-connections.mount
-systemd-pstore.service systemd-sysctl.service systemd-modules-load.service
-systemd-random-seed.service systemd-firstboot.service systemd-machine-id-commit.service
-systemd-binfmt.service systemd-hwdb-update.service systemd-ask-password-console.path
-systemd-ask-password-wall.path getty.target`)
-
 // Needs says which program is missing for boxes, or nil.
 func Needs() error {
 	if os.Geteuid() != 0 {
@@ -52,13 +43,20 @@ func Needs() error {
 	return nil
 }
 
-// A Box is one throwaway box.
-type Box struct {
-	Name string
-	Root string // the box's root, as this machine sees it
+// Options say how a box is made.
+type Options struct {
 	// NetNS is the path of a network namespace to live in; "" for one of its
 	// own with loopback only.
-	NetNS string
+	NetNS  string
+	System System
+	Image  *Image // of a box with the same System; nil for a fresh disk
+}
+
+// A Box is one throwaway box.
+type Box struct {
+	Options
+	Name string
+	Root string // the box's root, as this machine sees it
 
 	dir  string
 	cmd  *exec.Cmd
@@ -66,12 +64,17 @@ type Box struct {
 	pid1 int
 }
 
-// New makes a box and boots it. dir is a folder that does not exist yet.
+// New makes a Stock box and boots it. dir is a folder that does not exist yet.
 func New(ctx context.Context, dir, netns string) (*Box, error) {
+	return Options{NetNS: netns}.New(ctx, dir)
+}
+
+// New makes a box and boots it. dir is a folder that does not exist yet.
+func (o Options) New(ctx context.Context, dir string) (*Box, error) {
 	if err := Needs(); err != nil {
 		return nil, err
 	}
-	b := &Box{Name: "box-" + filepath.Base(dir), dir: dir, Root: filepath.Join(dir, "root"), NetNS: netns}
+	b := &Box{Options: o, Name: "box-" + filepath.Base(dir), dir: dir, Root: filepath.Join(dir, "root")}
 	if err := b.prepare(); err != nil {
 		return nil, errors.Join(err, b.Remove())
 	}
@@ -83,6 +86,9 @@ func New(ctx context.Context, dir, netns string) (*Box, error) {
 
 func (b *Box) path(name string) string { return filepath.Join(b.dir, name) }
 
+// upper is the folder with all that differs from this machine's root.
+func (b *Box) upper() string { return b.path("up") }
+
 func (b *Box) prepare() error {
 	if err := os.MkdirAll(b.dir, 0o755); err != nil {
 		return err
@@ -90,26 +96,20 @@ func (b *Box) prepare() error {
 	if err := unix.Mount("tmpfs", b.dir, "tmpfs", 0, "mode=755"); err != nil {
 		return fmt.Errorf("mounting a tmpfs on %q: %w", b.dir, err)
 	}
-	units := b.path("up/etc/systemd/system")
-	for _, d := range []string{units, b.path("work"), b.Root, b.path("empty")} {
+	for _, d := range []string{b.upper(), b.path("work"), b.Root} {
 		if err := os.MkdirAll(d, 0o755); err != nil {
 			return err
 		}
 	}
-	// An opaque folder: none of the host's enabled units.
-	if err := unix.Setxattr(units, "trusted.overlay.opaque", []byte("y"), 0); err != nil {
-		return err
+	install := b.System.install
+	if b.Image != nil {
+		install = b.Image.install
 	}
-	for _, u := range masked {
-		if err := os.Symlink("/dev/null", filepath.Join(units, u)); err != nil {
-			return err
-		}
-	}
-	if err := os.Symlink("/lib/systemd/system/multi-user.target", filepath.Join(units, "default.target")); err != nil {
+	if err := install(b.upper()); err != nil {
 		return err
 	}
 	if err := unix.Mount("overlay", b.Root, "overlay", 0,
-		fmt.Sprintf("lowerdir=/,upperdir=%s,workdir=%s", b.path("up"), b.path("work"))); err != nil {
+		fmt.Sprintf("lowerdir=/,upperdir=%s,workdir=%s", b.upper(), b.path("work"))); err != nil {
 		return fmt.Errorf("mounting the overlay: %w", err)
 	}
 	// Otherwise each package that is installed makes the index of all man pages anew.
@@ -126,19 +126,15 @@ func (b *Box) Boot(ctx context.Context) error {
 		return err
 	}
 	defer console.Close()
-	net := []string{"--private-network"} // which it may change
-	if b.NetNS != "" {
-		net = []string{"--network-namespace-path=" + b.NetNS, "--capability=CAP_NET_ADMIN"}
-	}
 	// In a control group of its own: two boxes in one would count, and kill,
 	// each other's processes.
 	own := `for d in /sys/fs/cgroup/systemd /sys/fs/cgroup/unified /sys/fs/cgroup; do
 		[ -e $d/cgroup.procs ] && mkdir -p "$d/$0" && echo $$ >"$d/$0/cgroup.procs"
 	done 2>/dev/null
 	exec "$@"`
-	b.cmd = exec.Command("sh", append([]string{"-c", own, b.Name, "systemd-nspawn", "-D", b.Root, "--boot",
-		"--register=no", "--keep-unit", "--console=read-only", "-M", b.Name, "--resolv-conf=off", "--timezone=off",
-		"--bind-ro=" + b.path("empty") + ":/lib/systemd/system-generators"}, net...)...)
+	b.cmd = exec.Command("sh", slices.Concat([]string{"-c", own, b.Name}, b.System.nspawn(b.NetNS), []string{
+		"-D", b.Root, "--boot", "--register=no", "--keep-unit", "--console=read-only", "-M", b.Name, "--resolv-conf=off",
+		"--timezone=off"})...)
 	b.cmd.Stdout, b.cmd.Stderr = console, console
 	// A ^C is for the test, which tidies up; one that is killed takes its boxes along.
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
@@ -308,8 +304,14 @@ func (b *Box) Copy(from, to string) error {
 	return b.Write(to, string(data), st.Mode().Perm())
 }
 
+// How long Until pauses between two looks.
+const (
+	leastPause = 50 * time.Millisecond
+	mostPause  = time.Second
+)
+
 // Until waits until something is true in the box. It says what it waited for. A look
-// that takes long, such as a command in the box, is taken less often.
+// that takes long, such as a command in the box, is taken less often: looking has a twentieth of the time.
 func Until(ctx context.Context, what string, limit time.Duration, is func() (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -322,7 +324,7 @@ func Until(ctx context.Context, what string, limit time.Duration, is func() (boo
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("waited %s for %s: %w", limit, what, errors.Join(ctx.Err(), err))
-		case <-time.After(max(20*time.Millisecond, 3*time.Since(began))):
+		case <-time.After(min(mostPause, max(leastPause, 20*time.Since(began)))):
 		}
 	}
 }

@@ -20,52 +20,6 @@ import (
 	"sluice/internal/record"
 )
 
-// open makes a throwaway box for a test. What is missing for one is said.
-func open(t *testing.T) *Box {
-	t.Helper()
-	t.Parallel()
-	if err := Needs(); err != nil {
-		t.Skip(err)
-	}
-	if os.Getenv("BIN") == "" {
-		t.Skip("BIN does not name the folder of the programs: `make test` does")
-	}
-	return boot(t, strings.ReplaceAll(t.Name(), "/", "-"), "")
-}
-
-// boot makes a box, which goes when the test ends.
-func boot(t *testing.T, name, netns string) *Box {
-	t.Helper()
-	b, err := New(t.Context(), fmt.Sprintf("/var/tmp/sluice-%d-%s", os.Getpid(), name), netns)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			logs, _ := b.Exec(context.Background(), "journalctl", "--no-pager", "-q", "-o", "short-precise", "-n", "80")
-			t.Log(logs)
-		}
-		if err := b.Remove(); err != nil {
-			t.Error(err)
-		}
-	})
-	return b
-}
-
-// enrolled makes a fleet of one box over a folder bucket.
-func enrolled(t *testing.T, components string) *Fleet {
-	t.Helper()
-	b := open(t)
-	f, err := NewFleet(t.Context(), b, os.Getenv("BIN"), Bucket, components)
-	if err == nil {
-		err = f.Enroll(t.Context(), "-label", "box-1")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return f
-}
-
 func must[T any](t *testing.T) func(T, error) T {
 	return func(v T, err error) T {
 		t.Helper()

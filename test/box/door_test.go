@@ -32,10 +32,7 @@ type office struct {
 // emptyOffice has a folder to work in, and nothing else yet.
 func emptyOffice(t *testing.T) *office {
 	t.Helper()
-	if err := Needs(); err != nil || os.Getenv("BIN") == "" {
-		t.Skip("needs root, systemd-nspawn, and BIN: ", err)
-	}
-	t.Parallel()
+	parallel(t)
 	return &office{t: t, dir: t.TempDir(), bin: must[string](t)(filepath.Abs(os.Getenv("BIN"))),
 		authority: suite.NewAuthority(t)}
 }
