@@ -215,10 +215,9 @@ func TestRealServiceFromS3(t *testing.T) {
 	}
 	probe := `{"pass_within": "5m", "soak": "1s", "probes": [{"http": "http://127.0.0.1:9100/metrics", "status": %d}]}`
 	good, bad := fmt.Sprintf(probe, 200), strings.Replace(fmt.Sprintf(probe, 418), "5m", "3s", 1)
-	bundle := must[string](t)
-	one := bundle(f.Bundle(ctx, "one", exporter(old, "1.10.1", only("old"), good)))
-	broken := bundle(f.Bundle(ctx, "broken", exporter(recent, "1.10.2-broken", only("new"), bad)))
-	two := bundle(f.Bundle(ctx, "two", exporter(recent, "1.10.2", only("new"), good)))
+	one := f.pack(t, "one", exporter(old, "1.10.1", only("old"), good))
+	broken := f.pack(t, "broken", exporter(recent, "1.10.2-broken", only("new"), bad))
+	two := f.pack(t, "two", exporter(recent, "1.10.2", only("new"), good))
 
 	promote := must[contract.Pointer](t)
 	result := must[contract.Result](t)
@@ -413,12 +412,13 @@ func TestSpreadAndBell(t *testing.T) {
 
 // The box goes on after a power cut in its soak, and the service with it.
 func TestPowerCutInTheSoak(t *testing.T) {
-	f := enrolled(t, "edge=stable")
+	needsStrace(t)
+	f := enrolledOnStock(t, "edge=stable")
 	ctx := t.Context()
 	// With accounts and a timer of its own: at boot their tools must not wait
 	// for what waits for recovery.
-	build := func(version, soak string) string {
-		files := sleeper("edge", version, soak)
+	build := func(version string) string {
+		files := sleeper("edge", version, "1s")
 		files["sysusers.d/edge.conf"] = "u edge - -\n"
 		files["tmpfiles.d/edge.conf"] = "d /run/edge 0755 edge edge -\n"
 		files["units/only"+version+".timer"] = "[Timer]\nOnCalendar=weekly\n[Install]\nWantedBy=timers.target\n"
@@ -427,14 +427,10 @@ func TestPowerCutInTheSoak(t *testing.T) {
 			`"edge.service", "only`+version+`.timer"]`, 1)
 		return must[string](t)(f.Bundle(ctx, "v"+version, files))
 	}
-	one, two := build("1", "1s"), build("2", "5s")
+	one, two := build("1"), build("2")
 	must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, one)), outcome.Applied))
-	p := must[contract.Pointer](t)(f.Promote(ctx, two))
-	must[struct{}](t)(struct{}{}, Until(ctx, "the soak", RollTime, func() (bool, error) {
-		j, _, err := record.Load[contract.Journal](f.State("edge"), layout.Journal)
-		return j.Phase == "gating", err
-	}))
-	must[string](t)(f.Exec(ctx, "systemctl", "kill", "-s", "STOP", "sluice-apply@edge.service")) // it lasts
+	var p contract.Pointer
+	f.held(t, "gating", func() { p = must[contract.Pointer](t)(f.Promote(ctx, two)) })
 	// What was interrupted is tried again; not while this is looked at.
 	must[string](t)(f.Sluice(ctx, "hold"))
 	must[struct{}](t)(struct{}{}, f.Cut())

@@ -15,7 +15,7 @@ import (
 func notes(version int, user, gate string) map[string]string {
 	program := fmt.Sprintf(`#!/bin/sh
 [ "$1" = version ] && { echo notes %[1]d; exit; }
-[ "$1" = works ] && exit 1
+[ "$1" = works ] && { sleep 2; exit 1; }
 cd "$STATE_DIRECTORY" || exit 1
 have=$(cat version 2>/dev/null || echo 0)
 [ "$have" -gt %[1]d ] && { echo "the database is of version $have"; exit 78; }

@@ -82,11 +82,7 @@ func (o *office) sluice(args ...string) string {
 func (o *office) bundle(name string, files map[string]string) string {
 	o.t.Helper()
 	for path, text := range files {
-		mode := os.FileMode(0o644)
-		if strings.HasPrefix(path, "bin/") {
-			mode = 0o755
-		}
-		o.write("tree-"+name+"/"+path, text, mode)
+		o.write("tree-"+name+"/"+path, text, modeInBundle(path))
 	}
 	out := o.at(name + ".tar.zst")
 	o.sluice("bundle", o.at("tree-"+name), "-o", out)

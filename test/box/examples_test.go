@@ -102,7 +102,8 @@ func edit(t *testing.T, name, old, new string) func(string, map[string]any) {
 // The real programs of examples/, each from one release to the next, on one box that has all of them. Only `make bench`
 // runs those that are large.
 func TestExamples(t *testing.T) {
-	f := enrolled(t, "firewall=stable,redis=stable,node=stable,node-red=stable,site=stable,caddy=stable,pocketbase=stable")
+	f := enrolledOnStock(t,
+		"firewall=stable,redis=stable,node=stable,node-red=stable,site=stable,caddy=stable,pocketbase=stable")
 	sh := func(t *testing.T, script string) string {
 		t.Helper()
 		return strings.TrimSpace(must[string](t)(f.Exec(t.Context(), "bash", "-c", "set -euo pipefail; "+script)))

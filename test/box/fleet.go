@@ -156,11 +156,7 @@ func (f *Fleet) Bundle(ctx context.Context, name string, files map[string]string
 		return out, f.Write(out, made.(string), 0o644)
 	}
 	for path, text := range files {
-		mode := fs.FileMode(0o644)
-		if filepath.Dir(path) == "bin" {
-			mode = 0o755
-		}
-		if err := f.Write(filepath.Join(dir, path), text, mode); err != nil {
+		if err := f.Write(filepath.Join(dir, path), text, modeInBundle(path)); err != nil {
 			return "", err
 		}
 	}
@@ -172,6 +168,13 @@ func (f *Fleet) Bundle(ctx context.Context, name string, files map[string]string
 		bundles.Store(digest, string(made))
 	}
 	return out, err
+}
+
+func modeInBundle(path string) fs.FileMode {
+	if filepath.Dir(path) == "bin" {
+		return 0o755
+	}
+	return 0o644
 }
 
 // edgeLabel is what test/edge has in place of its version and its fault.

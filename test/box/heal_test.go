@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/test/sample"
 )
 
 // whose is the mode and the owner of a folder, as stat(1) would print them.
@@ -71,7 +73,9 @@ func TestHealEveryFolder(t *testing.T) {
 	ctx := t.Context()
 	f.arrives(t, "1")
 	aside := filepath.Join(f.Root, "var/aside")
-	for _, row := range layout.Folders() {
+	// The sample has each folder once, and each of these in turn.
+	turns := []string{"mode", "owner", "missing", "sticky", "a file", "closed by a list", "a link"}
+	for i, row := range layout.Folders() {
 		if strings.HasPrefix(string(row.Place), "/run/") { // is not seen from here: see TestUpkeepIsReplaced
 			continue
 		}
@@ -101,6 +105,9 @@ func TestHealEveryFolder(t *testing.T) {
 			gone := name == "missing" || strings.HasPrefix(name, "a ")
 			if gone && (row.Place == layout.Opt || row.Place == layout.Etc) {
 				continue // heal itself is in there, or which components there are
+			}
+			if !sample.Exhaustive() && slices.Index(turns, name) != i%len(turns) {
+				continue
 			}
 			t.Run(string(row.Place)+"/"+name, func(t *testing.T) {
 				want := whose(path)

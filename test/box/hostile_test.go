@@ -19,8 +19,8 @@ import (
 func TestManagerExecutesItselfAnew(t *testing.T) {
 	f := enrolled(t, "edge=stable")
 	ctx := t.Context()
-	files := sleeper("edge", "1", "4s")
-	files["bin/edge"] = "#!/bin/sh\nsleep 2\necho edge 1\n"
+	files := sleeper("edge", "1", "20s") // long enough for a busy machine to be seen in it
+	files["bin/edge"] = "#!/bin/sh\ncase $0 in /opt/*) until [ -e /srv/go ]; do sleep .1; done ;; esac\necho edge 1\n"
 	files["manifest.json"] = strings.Replace(files["manifest.json"], `"version": "1"`,
 		`"version": "1", "version_command": ["bin/edge"]`, 1)
 	p := must[contract.Pointer](t)(f.Promote(ctx, must[string](t)(f.Bundle(ctx, "edge", files))))
@@ -29,6 +29,7 @@ func TestManagerExecutesItselfAnew(t *testing.T) {
 		return strings.Contains(out, "sluice-run"), err
 	}))
 	must[string](t)(f.Exec(ctx, "systemctl", "daemon-reexec"))
+	must[struct{}](t)(struct{}{}, f.Write("/srv/go", "", 0o644))
 	must[struct{}](t)(struct{}{}, Until(ctx, "the soak", RollTime, func() (bool, error) {
 		out, err := f.Exec(ctx, "systemctl", "show", "-P", "StatusText", "sluice-apply@edge.service")
 		return strings.Contains(out, "soak"), err

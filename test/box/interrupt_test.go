@@ -3,6 +3,7 @@ package box
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -16,6 +17,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/record"
+	"sluice/test/sample"
 )
 
 // edge makes a bundle of the service at a version, with a timer that only this
@@ -27,7 +29,7 @@ func (f *Fleet) edge(t *testing.T, version, fault, gate string) string {
 	files["units/only"+version+".service"] = "[Service]\nType=oneshot\nExecStart=/bin/true\n"
 	files["manifest.json"] = strings.Replace(files["manifest.json"], `"edge.socket"]`,
 		`"edge.socket", "only`+version+`.timer"]`, 1)
-	return must[string](t)(f.Bundle(t.Context(), "edge-"+version, files))
+	return f.pack(t, "edge-"+version, files)
 }
 
 // oneBuild judges that links, record, files, enablement, what is active and
@@ -83,37 +85,48 @@ func (f *Fleet) oneBuild(t *testing.T) string {
 	return version
 }
 
-// A drop-in lets the test put slowly in front of apply's command line: apply then pauses wherever it
-// writes its journal down, for so long that whoever watches sees each phase.
-var slowed = "[Service]\nExecStart=\nExecStart=/bin/sh -c '" + strings.ReplaceAll(run, "$", "$$") + "'\n" +
+// A drop-in lets the test put stepwise in front of apply's command line: apply then gets SIGSTOP each time that it has
+// written its journal. With -I 1, strace lets go of it when the box shuts down.
+var traceable = "[Service]\nExecStart=\nExecStart=/bin/sh -c '" + strings.ReplaceAll(run, "$", "$$") + "'\n" +
 	"ExecPaths=/bin /usr/bin\nSystemCallFilter=@debug\n"
 
 const (
-	dropIn  = "/etc/systemd/system/sluice-apply@edge.service.d/slowly.conf"
-	prefix  = "/srv/slowly"
-	run     = `exec $(cat ` + prefix + ` || :) /opt/sluice/sluice/good/bin/apply -component edge`
-	renames = "rename,renameat,renameat2"
-	slowly  = "strace -D -f -q -o /dev/null -P /opt/sluice/edge/journal.json -e trace=" + renames + " -e inject=" +
-		renames + ":delay_exit=600ms"
+	dropIn   = "/etc/systemd/system/sluice-apply@edge.service.d/traceable.conf"
+	prefix   = "/srv/stepwise"
+	run      = `exec $(cat ` + prefix + ` || :) /opt/sluice/sluice/good/bin/apply -component edge`
+	renames  = "rename,renameat,renameat2"
+	stepwise = "strace -D -f -q -I 1 -o /dev/null -P /opt/sluice/edge/journal.json -e trace=" + renames + " -e inject=" +
+		renames + ":signal=STOP"
 )
 
-// held does what begins a roll of edge, and returns once apply pauses in the phase.
+// held does what begins a roll of edge, and returns once apply has stopped in the phase. It stays there until it is
+// ended.
 func (f *Fleet) held(t *testing.T, phase contract.Phase, begin func()) {
 	t.Helper()
-	f.slowable(t)
-	must[struct{}](t)(struct{}{}, f.Write(prefix, slowly, 0o644))
+	f.makeTraceable(t)
+	must[struct{}](t)(struct{}{}, f.Write(prefix, stepwise, 0o644))
 	begin()
+	var continued fs.FileInfo // one SIGCONT for each journal: a second one would carry apply past the next
 	must[struct{}](t)(struct{}{}, Until(t.Context(), "phase "+string(phase), RollTime, func() (bool, error) {
+		written, err := os.Stat(f.State("edge").Path(layout.Journal))
+		if err != nil || os.SameFile(written, continued) {
+			return false, err
+		}
 		j, _, err := record.Load[contract.Journal](f.State("edge"), layout.Journal)
-		return j.Phase == phase, err
+		if err != nil || j.Phase == phase {
+			return err == nil, err
+		}
+		continued = written
+		_, err = f.Exec(t.Context(), "sh", "-c", "kill -CONT $(pidof apply)")
+		return false, errors.Join(err, fmt.Errorf("it is in phase %s", j.Phase))
 	}))
 	must[struct{}](t)(struct{}{}, os.Remove(filepath.Join(f.Root, prefix)))
 }
 
-func (f *Fleet) slowable(t *testing.T) {
+func (f *Fleet) makeTraceable(t *testing.T) {
 	t.Helper()
 	if !exists(filepath.Join(f.Root, dropIn)) {
-		must[struct{}](t)(struct{}{}, f.Write(dropIn, slowed, 0o644))
+		must[struct{}](t)(struct{}{}, f.Write(dropIn, traceable, 0o644))
 		must[string](t)(f.Exec(t.Context(), "systemctl", "daemon-reload"))
 	}
 }
@@ -126,12 +139,13 @@ func (f *Fleet) byHand(t *testing.T, bundle string) contract.Pointer {
 	// heal starts the path unit again.
 	must[string](t)(f.Exec(ctx, "systemctl", "stop", "sluice-heal-urgent.timer", "sluice-heal.timer",
 		"sluice-apply@edge.path"))
-	p := must[contract.Pointer](t)(f.Promote(ctx, bundle))
+	p := must[contract.Pointer](t)(f.Promote(ctx, bundle, noDeltas))
 	must[struct{}](t)(struct{}{}, Until(ctx, "the bundle to be staged", RollTime, func() (bool, error) {
 		s, _, err := record.Load[contract.Staged](f.State("edge"), layout.StagedRecord)
 		return s.Tuple.Equal(p.Tuple()), err
 	}))
-	apply := f.Command(ctx, "sh", "-c", run)
+	// Below a shell of its own: nsenter stops when its child does, and would leave it a zombie.
+	apply := f.Command(ctx, "sh", "-c", "("+run+"); exit")
 	must[struct{}](t)(struct{}{}, apply.Start())
 	go func() { _ = apply.Wait() }()
 	return p
@@ -146,6 +160,16 @@ var phases = []struct {
 }{
 	{"opening", false, "1"}, {"converging", false, "1"}, {"gating", false, "1"}, {"gated", false, "2"},
 	{"reverting", true, "1"}, {"reverted", true, "1"},
+}
+
+// sampledPhases has each interruption, and each phase twice: recovered while the manager runs, and at boot.
+var sampledPhases = map[string][]contract.Phase{
+	"killed":    {"converging", "gated", "reverted"},
+	"inside":    {"gating"},
+	"read-only": {"opening", "reverting"},
+
+	"rebooted": {"converging", "gating", "reverted"},
+	"cut":      {"opening", "gated", "reverting"},
 }
 
 // inside kills apply, which runs by hand, together with the service that it rolls: it
@@ -175,10 +199,7 @@ func (f *Fleet) named(t *testing.T, phase contract.Phase) {
 	ctx := t.Context()
 	must[struct{}](t)(struct{}{}, Until(ctx, "`sluice box` to say that the roll was cut", RollTime, func() (bool, error) {
 		out, err := f.Sluice(ctx, "box")
-		// On a busy machine the last phase of either way may be over before it is cut.
-		over := (phase == "gated" || phase == "reverted") && !f.State("edge").Open()
-		return strings.Contains(out, "cut (") || over,
-			errors.Join(err, errors.New(out))
+		return strings.Contains(out, "cut ("), errors.Join(err, errors.New(out))
 	}))
 	if phase == "gating" {
 		must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal-urgent.timer"))
@@ -191,6 +212,7 @@ func (f *Fleet) named(t *testing.T, phase contract.Phase) {
 // is rebooted, and the box loses its power, also with a disk that can't be written at
 // the next boot. Each time it ends on exactly one build, and says how that came.
 func TestInterruptedInEachPhase(t *testing.T) {
+	t.Parallel()
 	for name, interrupt := range map[string]func(f *Fleet, t *testing.T, phase contract.Phase) error{
 		"killed": func(f *Fleet, t *testing.T, _ contract.Phase) error {
 			_, err := f.Exec(t.Context(), "systemctl", "kill", "-s", "KILL", "sluice-apply@edge.service")
@@ -239,6 +261,9 @@ func TestInterruptedInEachPhase(t *testing.T) {
 			bad := f.edge(t, "3", "deaf", `"pass_within": "1s", "soak": "1s"`)
 			must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, one)), outcome.Applied))
 			for _, c := range phases {
+				if !sample.Exhaustive() && !slices.Contains(sampledPhases[name], c.phase) {
+					continue
+				}
 				if !t.Run(string(c.phase), func(t *testing.T) {
 					bundle := two
 					if c.bad {
@@ -250,7 +275,7 @@ func TestInterruptedInEachPhase(t *testing.T) {
 							p = f.byHand(t, bundle)
 							return
 						}
-						p = must[contract.Pointer](t)(f.Promote(ctx, bundle))
+						p = must[contract.Pointer](t)(f.Promote(ctx, bundle, noDeltas))
 					})
 					must[string](t)(f.Sluice(ctx, "hold")) // not tried again while it is looked at
 					must[struct{}](t)(struct{}{}, interrupt(f, t, c.phase))
@@ -258,7 +283,6 @@ func TestInterruptedInEachPhase(t *testing.T) {
 					if version := f.oneBuild(t); version != c.ends {
 						t.Errorf("it ends on %s", version)
 					}
-					// On a busy machine it may come to the next phase before it is cut.
 					word, says := outcome.Interrupted, "cut in phase"
 					switch {
 					case c.ends == "2":
@@ -277,7 +301,7 @@ func TestInterruptedInEachPhase(t *testing.T) {
 						return
 					}
 					must[string](t)(f.Sluice(ctx, "resume"))
-					back := must[contract.Pointer](t)(f.Promote(ctx, one))
+					back := must[contract.Pointer](t)(f.Promote(ctx, one, noDeltas))
 					must[contract.Result](t)(f.Ended(ctx, back, outcome.Applied, outcome.Noted))
 				}) {
 					return // it is held, to be looked at
@@ -294,9 +318,13 @@ func needsStrace(t *testing.T) {
 	}
 }
 
-// The power goes at random instants of a roll, thirty in all.
+// The power goes at random instants of a roll.
 func TestPowerCutAtRandom(t *testing.T) {
-	const boxes, cuts = 3, 10
+	t.Parallel()
+	boxes, cuts := 1, 5
+	if sample.Exhaustive() {
+		boxes, cuts = 3, 10
+	}
 	for i := range boxes {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			f := enrolled(t, "edge=stable")
@@ -343,16 +371,15 @@ func TestTimeoutAndKilledRecovery(t *testing.T) {
 	f := enrolled(t, "edge=stable")
 	ctx := t.Context()
 	one := f.edge(t, "1", "", Quick)
-	two := f.edge(t, "2", "", `"pass_within": "5m", "soak": "30s"`)
+	two := f.edge(t, "2", "", `"pass_within": "5m", "soak": "5m"`)
 	must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, one)), outcome.Applied))
-	dropin := "/etc/systemd/system/sluice-apply@.service.d/timeout.conf"
-	must[struct{}](t)(struct{}{}, f.Write(dropin, "[Service]\nTimeoutStartSec=3\n", 0o644))
-	must[string](t)(f.Exec(ctx, "systemctl", "daemon-reload"))
-	p := must[contract.Pointer](t)(f.Promote(ctx, two))
-	must[struct{}](t)(struct{}{}, Until(ctx, "the roll", RollTime, func() (bool, error) {
-		return f.State("edge").Open(), nil
-	}))
+	var p contract.Pointer
+	f.held(t, "gating", func() { p = must[contract.Pointer](t)(f.Promote(ctx, two)) })
 	must[string](t)(f.Sluice(ctx, "hold"))
+	// After a daemon-reload the timeout holds for the run that is under way, too.
+	dropin := "/etc/systemd/system/sluice-apply@.service.d/timeout.conf"
+	must[struct{}](t)(struct{}{}, f.Write(dropin, "[Service]\nTimeoutStartSec=1\n", 0o644))
+	must[string](t)(f.Exec(ctx, "systemctl", "daemon-reload"))
 	if r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack)); r.Word() != outcome.Interrupted {
 		t.Errorf("after the timeout: %s", r.Reason)
 	}

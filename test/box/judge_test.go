@@ -19,7 +19,7 @@ func TestBadVersions(t *testing.T) {
 		if change != nil {
 			change(files)
 		}
-		return must[string](t)(f.Bundle(ctx, "edge-"+version, files))
+		return f.pack(t, "edge-"+version, files)
 	}
 	must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, edge(t, "1", "", nil))),
 		outcome.Applied))
@@ -52,7 +52,7 @@ func TestBadVersions(t *testing.T) {
 	} {
 		t.Run(version, func(t *testing.T) {
 			r := must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx,
-				edge(t, version, c.fault, c.change))), outcome.RolledBack))
+				edge(t, version, c.fault, c.change), noDeltas)), outcome.RolledBack))
 			r = f.State("edge").Told(r)
 			if r.Word() != c.word || !strings.Contains(r.Reason, c.says) {
 				t.Errorf("the reason is %q, want %s and %q", r.Reason, c.word, c.says)
@@ -73,7 +73,10 @@ func TestTwoJudges(t *testing.T) {
 		files := must[map[string]string](t)(Edge(version, fault, gate))
 		files["units/edge.service"] = strings.Replace(files["units/edge.service"], "RestartSec=1",
 			"RestartSec=1\nTimeoutStopSec=3", 1)
-		return must[string](t)(f.Bundle(ctx, "edge-"+version, files))
+		// However slowly a busy machine restarts it, it comes to its limit.
+		files["units/edge.service"] = strings.Replace(files["units/edge.service"], "[Unit]",
+			"[Unit]\nStartLimitIntervalSec=1h", 1)
+		return f.pack(t, "edge-"+version, files)
 	}
 	const brief = `"pass_within": "2s", "soak": "1s"`
 	answers := func(t *testing.T, version string) {
@@ -113,7 +116,7 @@ func TestTwoJudges(t *testing.T) {
 				c.before(t)
 			}
 			r := must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx,
-				edge(t, version, c.fault, c.gate))), outcome.RolledBack))
+				edge(t, version, c.fault, c.gate), noDeltas)), outcome.RolledBack))
 			r = f.State("edge").Told(r)
 			if r.Word() != outcome.Gate || !strings.Contains(r.Reason, c.says) {
 				t.Errorf("the reason is %q, want %q", r.Reason, c.says)
@@ -126,7 +129,7 @@ func TestTwoJudges(t *testing.T) {
 	}
 	// As late as that, and told so beforehand, it is good.
 	must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx,
-		edge(t, "8", "slow", Quick))), outcome.Applied))
+		edge(t, "8", "slow", Quick), noDeltas)), outcome.Applied))
 	answers(t, "8")
 }
 

@@ -16,6 +16,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/record"
+	"sluice/test/sample"
 )
 
 // stays are the files that a component or a whole deployment may leave: accounts, what outlives a
@@ -42,18 +43,25 @@ func (f *Fleet) tree(t *testing.T) string {
 			if err != nil {
 				return err
 			}
-			line := fmt.Sprintf("%s %s", strings.TrimPrefix(path, f.Root), info.Mode())
+			name := strings.TrimPrefix(path, f.Root)
+			line := fmt.Sprintf("%s %s", name, info.Mode())
+			if stays.MatchString(line) {
+				return nil
+			}
+			// This machine may have gigabytes there. What the box has touched is in its upper layer.
+			untouched := dir != "/etc" && name != dir && !exists(filepath.Join(f.upper(), name))
 			if target, err := os.Readlink(path); err == nil {
 				line += " -> " + target
-			} else if info.Mode().IsRegular() {
+			} else if info.Mode().IsRegular() && !untouched {
 				data, err := os.ReadFile(path)
 				if err != nil {
 					return err
 				}
 				line += fmt.Sprintf(" %x", sha256.Sum256(data))
 			}
-			if !stays.MatchString(line) {
-				s.WriteString(line + "\n")
+			s.WriteString(line + "\n")
+			if untouched && e.IsDir() {
+				return fs.SkipDir
 			}
 			return nil
 		})
@@ -116,14 +124,23 @@ func TestComeAndGoBehindADoor(t *testing.T) {
 			_, err := f.Exec(ctx, "systemctl", "kill", "-s", "KILL", "sluice-apply@edge.service")
 			return err
 		}},
-		{how: "rebooted", interrupt: func(f *Fleet) error { return errors.Join(f.Halt(), f.Boot(ctx)) }},
 		{how: "cut", interrupt: func(f *Fleet) error { return errors.Join(f.Cut(), f.Boot(ctx)) }},
+	}
+	// The sample has a first install that is undone, one that is finished, and both phases of a removal.
+	type row struct{ adding, removing contract.Phase }
+	rows := []row{{"converging", "removed"}, {"gated", "removing"}}
+	failing := []contract.Phase{"reverting"}
+	if sample.Exhaustive() {
+		boxes = append(boxes,
+			&member{how: "rebooted", interrupt: func(f *Fleet) error { return errors.Join(f.Halt(), f.Boot(ctx)) }})
+		rows = append(rows, row{"opening", "removing"}, row{"gating", "removed"})
+		failing = append(failing, "reverted")
 	}
 	for _, b := range boxes {
 		var enroll []string
 		b.Fleet, enroll = o.box(b.how)
 		must[string](t)(b.Exec(ctx, append(enroll, "-token-file", Operator+"/token")...))
-		b.slowable(t)
+		b.makeTraceable(t)
 		b.before = b.tree(t)
 	}
 	// each does something with all boxes at once. A box must not wait for its turn to be watched.
@@ -169,9 +186,7 @@ func TestComeAndGoBehindADoor(t *testing.T) {
 	each(t, func(t *testing.T, b *member) { must[contract.Result](t)(b.Ended(ctx, good, outcome.Applied)) })
 	set("edge=", "0s")
 	gone(t)
-	for _, c := range []struct{ adding, removing contract.Phase }{
-		{"opening", "removing"}, {"converging", "removed"}, {"gating", "removing"}, {"gated", "removed"},
-	} {
+	for _, c := range rows {
 		t.Run(string(c.adding+" and "+c.removing), func(t *testing.T) {
 			in(t, c.adding, "edge=stable")
 			each(t, func(t *testing.T, b *member) {
@@ -189,7 +204,7 @@ func TestComeAndGoBehindADoor(t *testing.T) {
 	files["units/edge.service"] = strings.Replace(files["units/edge.service"], "/bin/sleep infinity", "/bin/false", 1)
 	files["manifest.json"] = strings.Replace(files["manifest.json"], `"5m"`, `"1s"`, 1)
 	bad := o.update("-file", o.bundle("bad", files))
-	for _, phase := range []contract.Phase{"reverting", "reverted"} {
+	for _, phase := range failing {
 		t.Run(string(phase), func(t *testing.T) {
 			in(t, phase, "edge=stable")
 			each(t, func(t *testing.T, b *member) { must[contract.Result](t)(b.Ended(ctx, bad, outcome.RolledBack)) })

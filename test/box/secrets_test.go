@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -24,8 +25,12 @@ var givenAway = regexp.MustCompile(`^(/opt/sluice/vault/environments/[0-9a-f]{64
 func (f *Fleet) hidden(t *testing.T, text string, used bool) {
 	t.Helper()
 	ctx := t.Context()
-	found, _ := f.Exec(ctx, "grep", "-rlaF", "-D", "skip", "--", text, "/etc", "/opt", "/data", "/run", "/srv", "/tmp",
-		"/var") // 1: nothing was found; 2: a file has gone meanwhile
+	// Its errors are 1: nothing was found; 2: a file has gone meanwhile.
+	grep := []string{"grep", "-rlaF", "-D", "skip", "--", text}
+	found, _ := f.Exec(ctx, append(grep, "/run", "/tmp")...)
+	// All that the box has written to its disk, without the gigabytes that this machine may have.
+	onDisk, _ := exec.CommandContext(ctx, grep[0], append(grep[1:], f.upper())...).Output()
+	found += strings.ReplaceAll(string(onDisk), f.upper(), "")
 	if used && !strings.Contains(found, ".secrets/PW\n") {
 		t.Errorf("the search misses the secret where it is: %q", found)
 	}

@@ -1,11 +1,11 @@
 package box
 
 import (
+	"bytes"
 	"fmt"
 	"io/fs"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -15,56 +15,45 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/record"
+	"sluice/test/sample"
 )
 
-// nextVersion is what the programs of the next pipeline call themselves.
-const nextVersion = "0.1.1"
+// nextMark ends each program of the next pipeline. What follows the last section of a program does not change what
+// it does.
+const nextMark = "of the next release\n"
 
-// nextPipeline is this repository as its next release.
+// nextPipeline is the pipeline in BIN as its next release: each program differs, and a unit.
 var nextPipeline = sync.OnceValues(func() (map[string]string, error) {
-	dir, err := os.MkdirTemp("", "sluice-next-")
-	if err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(dir)
-	c := exec.Command(goTool(), "build", "-trimpath", "-ldflags", "-s -w -X sluice/internal/program.Version="+nextVersion,
-		"-o", dir, "sluice/cmd/...")
-	c.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := c.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("%w: %s", err, out)
-	}
+	tree := os.DirFS(filepath.Join(os.Getenv("BIN"), "pipeline"))
 	files := map[string]string{}
-	for place, glob := range map[string]string{"bin/": filepath.Join(dir, "*"), "units/": "../../units/sluice-*",
-		"sysusers.d/": "../../units/sysusers.d/*", "tmpfiles.d/": "../../units/tmpfiles.d/*",
-		"": "../../units/manifest.json"} {
-		paths, err := filepath.Glob(glob)
-		if err != nil {
-			return nil, err
+	err := fs.WalkDir(tree, ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
 		}
-		for _, path := range paths {
-			data, err := os.ReadFile(path)
-			if err != nil {
-				return nil, err
-			}
-			files[place+filepath.Base(path)] = string(data)
+		data, err := fs.ReadFile(tree, path)
+		if filepath.Dir(path) == "bin" {
+			data = append(data, nextMark...)
 		}
-	}
+		files[path] = string(data)
+		return err
+	})
 	files["manifest.json"] = strings.Replace(files["manifest.json"], `"soak": "5s"`, `"soak": "1s"`, 1)
-	files["units/sluice-apply@.service"] += "# of the next release\n"
-	return files, nil
+	files["units/sluice-apply@.service"] += "# " + nextMark
+	return files, err
 })
 
-// promotePipeline promotes the next pipeline under a version, spoilt or not.
+// promotePipeline promotes the next pipeline under a version. One that is spoilt comes without deltas.
 func (f *Fleet) promotePipeline(t *testing.T, version string, spoil func(map[string]string)) contract.Pointer {
 	t.Helper()
 	files := maps.Clone(must[map[string]string](t)(nextPipeline()))
-	files["manifest.json"] = strings.Replace(files["manifest.json"], `"version": "@VERSION@"`,
-		fmt.Sprintf(`"version": %q, "version_text": %q`, version, nextVersion), 1)
+	files["manifest.json"] = strings.Replace(files["manifest.json"], fmt.Sprintf(`"version": %q`, builtVersion(t)),
+		fmt.Sprintf(`"version": %q, "version_text": %q`, version, builtVersion(t)), 1)
+	var flags []string
 	if spoil != nil {
 		spoil(files)
+		flags = []string{noDeltas}
 	}
-	return must[contract.Pointer](t)(f.Promote(t.Context(),
-		must[string](t)(f.Bundle(t.Context(), "pipeline-"+version, files))))
+	return must[contract.Pointer](t)(f.Promote(t.Context(), f.pack(t, "pipeline-"+version, files), flags...))
 }
 
 // there reports whether something stands at a place of a component.
@@ -118,7 +107,7 @@ func TestPipelineUpdatesItself(t *testing.T) {
 	ctx := t.Context()
 	// As hardened machines have it: the self-test runs programs of its own.
 	must[string](t)(f.Exec(ctx, "mount", "-o", "remount,noexec", "/tmp"))
-	p := f.promotePipeline(t, nextVersion, nil)
+	p := f.promotePipeline(t, "next", nil)
 	must[contract.Result](t)(f.Ended(ctx, p, outcome.Applied))
 	must[struct{}](t)(struct{}{}, Until(ctx, "the end of the trial", RollTime, func() (bool, error) {
 		return !f.there(layout.Trial, layout.Pipeline) && !f.there(layout.Prior, layout.Pipeline), nil
@@ -127,11 +116,11 @@ func TestPipelineUpdatesItself(t *testing.T) {
 		r.Outcome != outcome.Applied {
 		t.Errorf("after the trial: %+v, %v", r, err)
 	}
-	if out := must[string](t)(f.Exec(ctx, "/opt/sluice/sluice/good/bin/apply", "-version")); !strings.Contains(out,
-		nextVersion) {
-		t.Errorf("good is %s", out)
+	program := must[[]byte](t)(os.ReadFile(filepath.Join(f.State(layout.Pipeline).Path(layout.Good), "bin/apply")))
+	if !bytes.HasSuffix(program, []byte(nextMark)) {
+		t.Error("the good apply is not that of the next release")
 	}
-	f.onePipeline(t, nextVersion, "1")
+	f.onePipeline(t, "next", "1")
 	if out := must[string](t)(f.Exec(ctx, "systemctl", "show", "-P", "MainPID",
 		"sluice-fetch.service")); strings.TrimSpace(out) == "0" {
 		t.Error("fetch does not run")
@@ -146,26 +135,27 @@ func TestPipelineUpdatesItself(t *testing.T) {
 // A release whose stage, apply or recover exits with an error, hangs, or dies
 // by a signal never becomes good. The box ends with the old pipeline, working.
 func TestBrokenPipelines(t *testing.T) {
-	for _, name := range []string{"stage", "apply", "recover"} {
-		t.Run(name, func(t *testing.T) {
-			f := enrolled(t, "edge=stable")
-			n := 0
-			for how, script := range map[string]string{"exits": "exit 1", "dies": "kill -SEGV $$", "hangs": "sleep 600"} {
-				t.Run(how, func(t *testing.T) {
-					n++
-					p := f.promotePipeline(t, name+"-"+how, func(files map[string]string) {
-						files["bin/"+name] = fmt.Sprintf("#!/bin/sh\n[ \"$1\" = -version ] && { echo %s %s; exit 0; }\n%s\n", name,
-							nextVersion, script)
-					})
-					r := must[contract.Result](t)(f.Ended(t.Context(), p, outcome.RolledBack))
-					if r.Word() != outcome.Gate || !strings.Contains(r.Reason, "self-test") || name != "recover" &&
-						!strings.Contains(r.Reason, name) {
-						t.Errorf("the reason is %s", r.Reason)
-					}
-					f.onePipeline(t, builtVersion(t), fmt.Sprint(n))
-				})
+	f := enrolled(t, "edge=stable")
+	faults := []struct{ name, script string }{{"exits", "exit 1"}, {"hangs", "sleep 600"}, {"dies", "kill -SEGV $$"}}
+	for i, program := range []string{"stage", "apply", "recover"} {
+		for j, fault := range faults {
+			if i != j && !sample.Exhaustive() { // the sample has each program, and each fault
+				continue
 			}
-		})
+			version := program + "-" + fault.name
+			t.Run(version, func(t *testing.T) {
+				p := f.promotePipeline(t, version, func(files map[string]string) {
+					files["bin/"+program] = fmt.Sprintf("#!/bin/sh\n[ \"$1\" = -version ] && { echo %s %s; exit 0; }\n%s\n",
+						program, builtVersion(t), fault.script)
+				})
+				r := must[contract.Result](t)(f.Ended(t.Context(), p))
+				if r.Outcome != outcome.RolledBack || r.Word() != outcome.Gate || !strings.Contains(r.Reason, "self-test") ||
+					program != "recover" && !strings.Contains(r.Reason, program) {
+					t.Fatalf("it ended as %s: %s", r.Outcome, r.Reason)
+				}
+				f.onePipeline(t, builtVersion(t), version)
+			})
+		}
 	}
 }
 

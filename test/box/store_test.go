@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
@@ -18,7 +17,7 @@ func TestOwnerSeesWhatIsWrongWithTheStore(t *testing.T) {
 	const conf = "/etc/sluice/box.conf"
 	shows := func(t *testing.T, ok bool, says string) {
 		t.Helper()
-		err := Until(t.Context(), "`sluice box` to say "+says, time.Minute, func() (bool, error) {
+		err := Until(t.Context(), "`sluice box` to say "+says, RollTime, func() (bool, error) {
 			out, err := f.Sluice(t.Context(), "box")
 			if err != nil {
 				out += err.Error()

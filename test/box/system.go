@@ -119,5 +119,8 @@ func (s System) nspawn(netns string) []string {
 	if netns != "" {
 		network = []string{"nsenter", "--net=" + netns}
 	}
-	return append(network, "env", "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1", "systemd-nspawn", "--capability=CAP_NET_ADMIN")
+	// The box's systemd would set this, and can't from there. With the kernel's 10, programs wait for journald.
+	const script = `echo 512 >/proc/sys/net/unix/max_dgram_qlen &&
+		SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 exec systemd-nspawn --capability=CAP_NET_ADMIN "$@"`
+	return append(network, "sh", "-c", script, "sh")
 }

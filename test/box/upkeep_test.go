@@ -4,9 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +14,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/fleet"
 	"sluice/internal/outcome"
+	"sluice/test/sample"
 )
 
 // web is a component with one node of every kind.
@@ -60,6 +61,7 @@ func (f *Fleet) row(ctx context.Context, component string) (fleet.Row, error) {
 // Whatever becomes of what a build made: it is put back, or told to the operator, and nothing
 // else is restarted. So it is while another component rolls.
 func TestABuildStays(t *testing.T) {
+	t.Parallel()
 	for _, flight := range []string{"rest", "flight"} {
 		t.Run(flight, func(t *testing.T) {
 			f := enrolled(t, "web=stable,edge=stable")
@@ -72,11 +74,17 @@ func TestABuildStays(t *testing.T) {
 				f.shows(t, "edge", "rolling", "proving itself")
 			}
 			for _, c := range losses {
-				t.Run(c.name, func(t *testing.T) { f.loses(t, c) })
+				if flight == "rest" || sample.Exhaustive() || slices.Contains(sampledInFlight, c.name) {
+					t.Run(c.name, func(t *testing.T) { f.loses(t, c) })
+				}
 			}
 		})
 	}
 }
+
+// sampledInFlight has a loss for each kind of repair: a file and a daemon-reload, a restart, and a set that stage makes
+// again.
+var sampledInFlight = []string{"a unit file is deleted", "the service is killed", "a file of the set is changed"}
 
 // A loss is something that happens to a build.
 type loss struct {
@@ -186,8 +194,6 @@ func TestUpkeepIsReplaced(t *testing.T) {
 	}
 }
 
-var rolls = flag.Int("rolls", 12, "`number` of rolls during which things vanish")
-
 // Things vanish at random instants while the box rolls forward and back. Each roll ends, and the
 // box is on exactly one build.
 func TestThingsVanishDuringRolls(t *testing.T) {
@@ -200,10 +206,13 @@ func TestThingsVanishDuringRolls(t *testing.T) {
 	vanish := []string{"rm -f /etc/systemd/system/web.service", "rm -rf /run/web", "rm -f /opt/sluice/web/current",
 		"rm -f /etc/tmpfiles.d/web.conf", "systemctl kill -s KILL web.service",
 		"systemctl kill -s KILL sluice-upkeep.service"}
-	for i := range *rolls {
+	rounds := 1
+	if sample.Exhaustive() {
+		rounds = 3
+	}
+	for i, what := range slices.Repeat(vanish, rounds) {
 		p := promote([]string{"2", "1"}[i%2])
 		time.Sleep(time.Duration(rand.IntN(1500)) * time.Millisecond)
-		what := vanish[rand.IntN(len(vanish))]
 		_, _ = f.Exec(ctx, "sh", "-c", what) // there may be nothing to kill
 		// It is noted if the one before was rolled back.
 		r := must[contract.Result](t)(f.Ended(ctx, p, outcome.Applied, outcome.Noted, outcome.RolledBack,
