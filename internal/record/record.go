@@ -116,10 +116,6 @@ func Optional[T contract.Record](s State, p layout.Place) *T {
 	return &v
 }
 
-// Records are root's records of a component, except the trust documents.
-var Records = []layout.Place{layout.Seen, layout.Applied, layout.Result, layout.StagedRecord, layout.Versions,
-	layout.Journal, layout.Drift, layout.Trial}
-
 // Components returns the components that root has state of, on this box.
 func Components(root layout.Root) ([]contract.Component, error) {
 	entries, err := os.ReadDir(root.Path(layout.Opt, ""))
@@ -133,31 +129,6 @@ func Components(root layout.Root) ([]contract.Component, error) {
 		}
 	}
 	return out, nil
-}
-
-// Readable returns an error for the first record of the box that is newer than speaks. It ignores
-// damaged records.
-func Readable(root layout.Root, speaks contract.Speaks) error {
-	names, err := Components(root)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		state := State{Root: root, Name: name}
-		for _, place := range Records {
-			data, err := durable.ReadFile(state.Path(place), contract.MaxRecord)
-			if errors.Is(err, fs.ErrNotExist) || err != nil && damages(err) {
-				continue
-			}
-			if err != nil {
-				return err
-			}
-			if err := speaks.CheckRecord(trimPadding(data)); err != nil {
-				return fmt.Errorf("%q: %w", state.Path(place), err)
-			}
-		}
-	}
-	return nil
 }
 
 // RecoverCommand is what the owner of a box runs when recovery is stuck.
