@@ -52,12 +52,29 @@ type Enroller struct {
 	first trust.Set // the deployment's trust document
 }
 
-// Run enrolls the box.
+// Run enrolls the box. If that fails, it leaves the machine as it was.
 func (e *Enroller) Run(ctx context.Context) error {
-	began := time.Now()
-	if e.Root.Live() && os.Geteuid() != 0 {
-		return outcome.Config("enrolling a box changes all of it: run it as root")
+	before, err := e.snapshot()
+	if err != nil {
+		return err
 	}
+	if err := e.RunWith(ctx, Hooks{}); err != nil {
+		return errors.Join(err, e.undo(context.WithoutCancel(ctx), before))
+	}
+	return nil
+}
+
+// Hooks let a caller act between the steps of an enrolment. Each may be nil.
+type Hooks struct {
+	// Admitted is called once the store has the box's keys, and before the box's settings change.
+	Admitted func(store.Store) error
+	// Following is called with all that the box follows, before the programs that would install it are started.
+	Following func([]contract.Component) error
+}
+
+// RunWith is Run for a caller that has steps of its own, and undoes a failure itself.
+func (e *Enroller) RunWith(ctx context.Context, hooks Hooks) error {
+	began := time.Now()
 	first, err := trust.First(e.Deployment.Trust.Encode())
 	if err != nil {
 		return fmt.Errorf("the deployment's trust document: %w", err)
@@ -87,6 +104,11 @@ func (e *Enroller) Run(ctx context.Context) error {
 	if err := e.introduce(ctx, s, contract.Label(box.Label)); err != nil {
 		return err
 	}
+	if hooks.Admitted != nil {
+		if err := hooks.Admitted(s); err != nil {
+			return err
+		}
+	}
 	if err := e.conf(box); err != nil {
 		return err
 	}
@@ -108,16 +130,19 @@ func (e *Enroller) Run(ctx context.Context) error {
 		return err
 	}
 	// What the box runs comes first: it says which channel of sluice this box follows.
-	for _, name := range []contract.Component{layout.Box, layout.Pipeline} {
-		if err := e.component(ctx, s, name); err != nil {
-			return err
-		}
-		if err := e.install(ctx, s, box, name); err != nil {
-			return err
-		}
+	if err := e.install(ctx, s, box, layout.Box); err != nil {
+		return err
 	}
 	names, err := config.Components(e.Root)
 	if err != nil {
+		return err
+	}
+	if hooks.Following != nil {
+		if err := hooks.Following(names); err != nil {
+			return err
+		}
+	}
+	if err := e.install(ctx, s, box, layout.Pipeline); err != nil {
 		return err
 	}
 	for _, name := range names {
@@ -156,42 +181,6 @@ func (e *Enroller) mayEnter() error {
 func (e *Enroller) applier(name contract.Component) *apply.Applier {
 	return &apply.Applier{State: record.State{Root: e.Root, Disk: e.Disk, Name: name}, Manager: e.Manager, Log: e.Steps,
 		Status: e.Status, Now: time.Now, Urgent: true}
-}
-
-// How long enroll waits until the box is heard, and how often it looks.
-const (
-	heardWithin = 30 * time.Second
-	heardEvery  = 100 * time.Millisecond
-)
-
-// heard waits until the store has a heartbeat of this box, so that its operator sees it.
-func (e *Enroller) heard(ctx context.Context, s store.Store, label contract.Label, began time.Time) error {
-	if !e.Root.Live() {
-		return nil
-	}
-	e.Status("waiting until this box has reported")
-	late := time.After(heardWithin)
-	for {
-		if o, err := s.Get(ctx, contract.StatusKey(label), contract.MaxReport, ""); err == nil {
-			envelope, _ := contract.Spoken.DecodeEnvelope(o.Data)
-			if h, err := contract.Spoken.DecodeHeartbeat(envelope.Payload); err == nil && h.Boot == record.Boot() &&
-				!h.At.Before(began) {
-				return nil
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-late:
-			why := "see journalctl -u sluice-fetch"
-			contact := record.Optional[contract.Contact](record.State{Root: e.Root}, layout.Contact)
-			if contact != nil && contact.Trouble != "" {
-				why = contact.Trouble
-			}
-			return outcome.Defer(outcome.Store, "this box is enrolled, but %s has no heartbeat of it yet: %s", s, why)
-		case <-time.After(heardEvery):
-		}
-	}
 }
 
 // owners writes what the owner of the box decides, where it is not there yet.
@@ -353,6 +342,9 @@ func (e *Enroller) folders(name contract.Component) error {
 
 // install installs a component, if the box does not have it: the programs of sluice do the rest.
 func (e *Enroller) install(ctx context.Context, s store.Store, box config.Box, name contract.Component) error {
+	if err := e.component(ctx, s, name); err != nil {
+		return err
+	}
 	state := record.State{Root: e.Root, Disk: e.Disk, Name: name}
 	if state.Open() && Leaving(e.Root) { // what is being removed goes first
 		if err := e.applier(name).Run(ctx, ctx); err != nil {

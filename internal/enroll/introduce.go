@@ -8,13 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 	"time"
 
 	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/fetch"
-	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/trust"
@@ -153,7 +151,7 @@ func (e *Enroller) introduced(ctx context.Context, s store.Store, label contract
 const nextKey = ".next"
 
 func (e *Enroller) keyFiles() [2]string {
-	return [2]string{filepath.Join(e.Root.Path(layout.Identity, ""), fetch.KeyFile), e.Root.Path(layout.SecretsKey, "")}
+	return [2]string{e.Root.Join(keyPaths[0]), e.Root.Join(keyPaths[1])}
 }
 
 // pair reads keys of this box, and makes those that are missing if it is told to. One that is not
