@@ -8,12 +8,14 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
+	"golang.org/x/sys/unix"
 
 	"sluice/internal/apply"
 	"sluice/internal/backup"
@@ -23,6 +25,7 @@ import (
 	"sluice/internal/enroll"
 	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/migrate"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/record"
@@ -79,7 +82,14 @@ func enrollBox() *ffcli.Command {
 			defer manager.Close()
 			e := &enroll.Enroller{Root: *root, Disk: &durable.Disk{}, Manager: manager, Deployment: d, Label: *label,
 				Channel: *channel, Prove: given, Log: program.Log, Steps: program.Warnings, Status: program.Status}
-			if err := e.Run(ctx); err != nil && ctx.Err() != nil {
+			// A connection that breaks must not kill the run: it could not put the box back.
+			signal.Ignore(unix.SIGPIPE)
+			ctx, stop := signal.NotifyContext(ctx, unix.SIGHUP)
+			defer stop()
+			if err = migrate.ConvertBox(ctx, e); err == nil {
+				err = e.Run(ctx)
+			}
+			if err != nil && ctx.Err() != nil {
 				return fmt.Errorf("stopped before it had ended: run it again: %w", err)
 			} else if err != nil {
 				return err

@@ -31,7 +31,7 @@ func main() {
 func root() *ffcli.Command {
 	c := program.Grouped("sluice", "keeps Linux boxes at the build their operator promoted", groups()...)
 	c.Subcommands = append(c.Subcommands, formerVerbs()...)
-	return through(c, "")
+	return through(explainFirstFormat(c), "")
 }
 
 var takesComponent = map[string]bool{"update": true, "rollback": true, "refresh": true, "history": true}
@@ -46,6 +46,6 @@ func groups() []program.Group {
 		{Name: "look", Verbs: []*ffcli.Command{everywhere(status()), why(), everywhere(history())}},
 		{Name: "on a box", Verbs: []*ffcli.Command{box(), syncBox(), hold(), resume(), leave()}},
 		{Name: "access", Verbs: []*ffcli.Command{trustVerb(), tokenVerb(), forget()}},
-		{Name: "rare", Verbs: []*ffcli.Command{keygen(), delta()}},
+		{Name: "rare", Verbs: []*ffcli.Command{keygen(), delta(), migrateVerb()}},
 	}
 }

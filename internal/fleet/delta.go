@@ -139,7 +139,7 @@ func (o *Operator) delta(ctx context.Context, p Plan, platform contract.Platform
 	}
 	d = contract.Delta{From: from, FromManifestSHA256: old.ManifestSHA256, Size: size, SHA256: digest,
 		Key: contract.BootstrapKey(p.Component, p.Release.Version, fmt.Sprintf("%s.%s.delta", platform, digest[:16]))}
-	return d, mirror(ctx, o.Store, file.Name(), a.By(d), func(int64) {})
+	return d, MirrorFile(ctx, o.Store, file.Name(), a.By(d), func(int64) {})
 }
 
 // spread unpacks a bundle of the store into an empty folder.

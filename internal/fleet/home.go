@@ -263,10 +263,22 @@ func ReceiveDeployment() (contract.Deployment, error) {
 func decodeDeployment(name string, data []byte) (contract.Deployment, error) {
 	d, err := contract.Spoken.DecodeDeployment(data)
 	if err != nil {
-		return d, outcome.Config("%w. Is it the deployment file, which 'sluice init' wrote?", contract.In(name, err))
+		return d, &outcome.ConfigError{Err: &BadDeployment{data, contract.In(name, err)}}
 	}
 	return d, nil
 }
+
+// A BadDeployment is a file that was given as a deployment file, and does not decode as one.
+type BadDeployment struct {
+	Data []byte // it may have come from standard input, which nobody can read twice
+	Err  error
+}
+
+func (e *BadDeployment) Error() string {
+	return e.Err.Error() + ". Is it the deployment file, which 'sluice init' wrote?"
+}
+
+func (e *BadDeployment) Unwrap() error { return e.Err }
 
 // NewHome makes the home of a deployment. settings are its SLUICE_ keys.
 func NewHome(dir string, d contract.Deployment, settings map[string]string) (*Home, error) {

@@ -76,7 +76,7 @@ func (p Plan) Mirror(ctx context.Context, s store.Store, progress func(done, tot
 	}
 	for platform, file := range p.files {
 		a := p.Release.Artifacts[platform]
-		if err := mirror(ctx, s, file, a, func(n int64) { progress(done+n, total) }); err != nil {
+		if err := MirrorFile(ctx, s, file, a, func(n int64) { progress(done+n, total) }); err != nil {
 			return err
 		}
 		done += a.Size
@@ -93,7 +93,7 @@ func (p Plan) Keep(ctx context.Context, s store.Store) error {
 		if err == nil {
 			err = body.Close()
 		} else if file := p.files[platform]; store.IsNotExist(err) && file != "" {
-			err = mirror(ctx, s, file, a, func(int64) {})
+			err = MirrorFile(ctx, s, file, a, func(int64) {})
 		}
 		if err != nil {
 			return fmt.Errorf("%s %s is promoted, but boxes may not get it: promote it again: %w", p.Component,
@@ -103,8 +103,8 @@ func (p Plan) Keep(ctx context.Context, s store.Store) error {
 	return nil
 }
 
-// mirror copies a bundle to the store, if it is not there yet.
-func mirror(ctx context.Context, s store.Store, file string, a contract.Artifact, progress func(int64)) error {
+// MirrorFile copies a bundle to the store, if it is not there yet.
+func MirrorFile(ctx context.Context, s store.Store, file string, a contract.Artifact, progress func(int64)) error {
 	same, err := present(ctx, s, a)
 	if same || err != nil {
 		return err

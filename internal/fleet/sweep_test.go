@@ -106,7 +106,7 @@ func TestSweep(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		err := mirror(context.Background(), s.Store, file, artifact(text), func(int64) {})
+		err := MirrorFile(context.Background(), s.Store, file, artifact(text), func(int64) {})
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("0 comes back with %q: %v", text, err)
 		}

@@ -279,7 +279,7 @@ func (s Set) Next(data []byte) (Set, error) {
 		return Set{}, outcome.Refuse(outcome.BadSignature, "trust document %d is in the place of document %d",
 			t.Payload.Number, s.Number+1)
 	}
-	if _, err := s.verify(contract.TrustLadder, contract.TrustLadder, e); err != nil {
+	if err := s.Authorizes(e); err != nil {
 		return Set{}, err
 	}
 	if err := s.here(t.Deployment); err != nil {
@@ -293,8 +293,7 @@ func accept(e contract.Envelope, t contract.Trust) (Set, error) {
 	if err != nil {
 		return Set{}, outcome.Refuse(outcome.BadSignature, "%w", err)
 	}
-	_, err = set.verify(contract.TrustLadder, contract.TrustLadder, e)
-	return set, err
+	return set, set.Authorizes(e)
 }
 
 // Signed reports whether any key that may sign trust documents has signed this one.
@@ -305,6 +304,13 @@ func (s Set) Signed(data []byte) bool {
 	}
 	ids, err := s.families[contract.TrustLadder].signers(contract.TrustLadder, e)
 	return err == nil && len(ids) > 0
+}
+
+// Authorizes returns nil if enough of the keys that may sign trust documents have signed this one. It does not look
+// at the payload.
+func (s Set) Authorizes(e contract.Envelope) error {
+	_, err := s.verify(contract.TrustLadder, contract.TrustLadder, e)
+	return err
 }
 
 // MaxSteps is how many trust documents one walk follows. A hostile store could

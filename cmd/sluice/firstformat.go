@@ -1,0 +1,114 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"slices"
+	"strings"
+
+	"github.com/peterbourgon/ff/v3/ffcli"
+
+	"sluice/internal/bundle"
+	"sluice/internal/contract"
+	"sluice/internal/durable"
+	"sluice/internal/fleet"
+	"sluice/internal/layout"
+	"sluice/internal/migrate"
+	"sluice/internal/outcome"
+	"sluice/internal/store"
+)
+
+// howToMigrate ends the message of every verb that meets the first format.
+const howToMigrate = "'sluice migrate OLD-DEPLOYMENT-FILE -key FILE -to URL' writes the deployment to a new store, " +
+	"with a new deployment file. See docs/upgrading.md"
+
+// explainFirstFormat has the verbs below c name `sluice migrate` when they are given anything of the first format.
+// They don't know that format themselves, and would call it damaged or forged.
+func explainFirstFormat(c *ffcli.Command) *ffcli.Command {
+	for _, sub := range c.Subcommands {
+		explainFirstFormat(sub)
+	}
+	verb := c.Exec
+	if verb == nil || c.Name == "migrate" {
+		return c
+	}
+	c.Exec = func(ctx context.Context, operands []string) error {
+		if err := errors.Join(refuseOldBox(c, operands), refuseOldPipeline(c.FlagSet)); err != nil {
+			return err
+		}
+		err := verb(ctx, operands)
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		if cause := firstFormatCause(ctx, err, c.FlagSet, operands); cause != nil {
+			return cause
+		}
+		return err
+	}
+	return c
+}
+
+// refuseOldBox returns an error if a verb of a box's owner would misread the box.
+func refuseOldBox(c *ffcli.Command, operands []string) error {
+	rootFlag := c.FlagSet.Lookup("root")
+	if rootFlag == nil || c.Name == "enroll" {
+		return nil
+	}
+	root := layout.Root(rootFlag.Value.String())
+	if migrate.Converting(root) {
+		return migrate.ErrConverting
+	}
+	holdsBox := slices.Contains([]string{"hold", "resume"}, c.Name) && len(operands) == 0 // the same file in both formats
+	if holdsBox || !migrate.IsOldBox(root) {
+		return nil
+	}
+	return outcome.Config("this is a box of the first format. Its own command is %s/bin/sluice. To convert it, let the "+
+		"operator run 'sluice migrate', and run 'sluice enroll' here with the new deployment file",
+		layout.Root("/").Path(layout.Current, layout.Pipeline))
+}
+
+// refuseOldPipeline returns an error if -file names programs that could not read the store they are promoted to.
+func refuseOldPipeline(set *flag.FlagSet) error {
+	files := set.Lookup("file")
+	if files == nil {
+		return nil
+	}
+	for file := range strings.SplitSeq(files.Value.String(), ",") {
+		in, err := durable.Open(file)
+		if err != nil {
+			continue // the verb says what is wrong with it
+		}
+		manifest, err := bundle.Manifest(in, "")
+		in.Close()
+		if err == nil && migrate.IsOldPipeline(manifest) {
+			return outcome.Config("%q has programs of the first format, which can't read today's stores. 'sluice update "+
+				"sluice' promotes today's. For a store of the first format, see 'sluice migrate'", file)
+		}
+	}
+	return nil
+}
+
+// firstFormatCause returns the error for a verb that has failed on something of the first format, and nil for any
+// other.
+func firstFormatCause(ctx context.Context, err error, set *flag.FlagSet, operands []string) error {
+	var bad *fleet.BadDeployment
+	if errors.As(err, &bad) && migrate.IsOldDeploymentFile(bad.Data) {
+		return outcome.Config("this deployment file is of the first format. %s", howToMigrate)
+	}
+	for _, file := range operands {
+		if data, err := durable.ReadFile(file, contract.MaxEnvelope); err == nil && migrate.IsOldTrustDocument(data) {
+			return outcome.Config("%q is a trust document of the first format. %s", file, howToMigrate)
+		}
+	}
+	url := set.Lookup("store")
+	if url == nil || url.Value.String() == "" || errors.Is(err, store.ErrTransient) {
+		return nil
+	}
+	s, err := openStore(url.Value.String())
+	if err != nil || !migrate.IsOldStore(ctx, s) {
+		return nil
+	}
+	return outcome.Config("%s is a store of the first format. %s. If you have done that, leave out -store and unset "+
+		"SLUICE_STORE", s, howToMigrate)
+}

@@ -1,0 +1,122 @@
+package migrate
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
+
+	"sluice/internal/contract"
+	"sluice/internal/durable"
+	"sluice/internal/fleet"
+	"sluice/internal/outcome"
+	"sluice/internal/store"
+)
+
+// A migration leaves one of these files in the home that it makes, with the URLs of both stores. Only a home that
+// says "migrating" may be written anew: nobody has been given its deployment file.
+const (
+	migratingFile = "migrating"
+	migratedFile  = "migrated"
+)
+
+// A newHome is where this machine will keep the migrated deployment.
+type newHome struct {
+	dir     string
+	stores  []byte // what its marker says of this migration
+	resumed bool   // an interrupted run of this migration has begun to write the new store
+}
+
+func homeOf(m Migration) (newHome, error) {
+	dir, err := fleet.HomeOf(m.Name)
+	return newHome{dir: dir, stores: []byte(m.From.String() + "\n" + m.To.String() + "\n")}, err
+}
+
+// marker reports whether the home has a marker, and whether it is that of this migration.
+func (h newHome) marker(name string) (exists, ours bool, _ error) {
+	data, err := durable.ReadFile(filepath.Join(h.dir, name), contract.MaxRecord)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, false, nil
+	}
+	return true, bytes.Equal(data, h.stores), err
+}
+
+// findHome returns the home that a migration may write.
+func findHome(m Migration) (newHome, error) {
+	home, err := homeOf(m)
+	if err != nil {
+		return home, err
+	}
+	interrupted, ours, err := home.marker(migratingFile)
+	home.resumed = ours
+	if err == nil && !interrupted {
+		_, err = fleet.NewHomeOf(m.Name)
+	}
+	return home, err
+}
+
+// checkStore returns an error if the new store has anything that this migration did not write.
+func (h newHome) checkStore(ctx context.Context, s store.Store) error {
+	prefixes := []string{contract.TrustPrefix}
+	if !h.resumed {
+		prefixes = append(prefixes, contract.PointersPrefix, contract.BundlesPrefix)
+	}
+	for _, prefix := range prefixes {
+		keys, err := s.List(ctx, prefix)
+		if err != nil {
+			return err
+		}
+		if len(keys) > 0 {
+			return outcome.Config("%s is not empty: it has %q. Nothing was written. Give -to an empty folder, bucket or "+
+				"prefix: the old store stays as it is, for the boxes that still read it", s, keys[0])
+		}
+	}
+	return nil
+}
+
+// Committed returns the home if this migration has written the new store already, and nil if it has not. It ends a
+// run that was interrupted after that.
+func (m Migration) Committed(ctx context.Context) (*fleet.Home, error) {
+	place, err := homeOf(m)
+	if err != nil {
+		return nil, err
+	}
+	_, migrating, err := place.marker(migratingFile)
+	if err != nil {
+		return nil, err
+	}
+	_, migrated, err := place.marker(migratedFile)
+	if err != nil || !migrating && !migrated {
+		return nil, err
+	}
+	home, err := fleet.FindHome(m.Name, "")
+	if errors.Is(err, fleet.ErrUnknown) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	_, err = home.Trust(ctx, m.To)
+	switch {
+	case errors.Is(err, fleet.ErrNoDeployment) && migrating:
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case migrating:
+		return home, place.finish(ctx, home, m)
+	}
+	return home, nil
+}
+
+// finish does what follows the commit. It may be repeated.
+func (h newHome) finish(ctx context.Context, home *fleet.Home, m Migration) error {
+	if err := fleet.Ring(ctx, m.To, m.Now); err != nil {
+		return err
+	}
+	// It reads the new store as any verb would, and remembers its promotes.
+	if err := fleet.Renew(ctx, m.To, home, home.Deployment); err != nil {
+		return err
+	}
+	return (&durable.Disk{}).Rename(filepath.Join(h.dir, migratingFile), filepath.Join(h.dir, migratedFile))
+}

@@ -1,0 +1,159 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"github.com/go-json-experiment/json"
+
+	"sluice/internal/contract"
+	"sluice/internal/durable"
+	"sluice/internal/enroll"
+	"sluice/internal/layout"
+	"sluice/internal/outcome"
+	"sluice/internal/record"
+)
+
+// journalPath exists while a conversion is open. Only root may read it: the settings hold secrets.
+const journalPath = string(layout.Opt) + "/.conversion.json"
+
+// maxJournal is more than the settings and the paths of the most components that a box can have.
+const maxJournal = 4 << 20 // bytes
+
+// A journal names all that a conversion changes on a box. Paths are as the box sees them.
+type journal struct {
+	Committed  bool                 `json:"committed"`
+	Settings   enroll.Settings      `json:"settings"`
+	Components []contract.Component `json:"components"` // that the box had
+	Units      []string             `json:"units"`      // unit files of the old pipeline
+	Active     []string             `json:"active"`     // those of its units that are started again by undo
+	Moved      []string             `json:"moved"`      // paths that go aside, in this order
+	Absent     []string             `json:"absent"`     // paths that were not there, and that undo removes
+	Edited     []string             `json:"edited"`     // those of Moved that the box's owner has changed
+}
+
+// ErrConverting says that a conversion is open, and what the box's owner can do.
+var ErrConverting = &outcome.ConfigError{Err: errors.New("the conversion of this box from the first format has not " +
+	"ended, and nothing updates its services until you run 'sluice enroll FILE' again")}
+
+// Converting reports whether the conversion of a box has begun, and has not ended.
+func Converting(root layout.Root) bool { return exists(root.Join(journalPath)) }
+
+func (c *conversion) save() error {
+	data, err := json.Marshal(c.journal)
+	if err != nil {
+		return err
+	}
+	return c.Disk.WriteFile(c.Root.Join(journalPath), data, 0o600)
+}
+
+// recover ends a conversion that was killed: forward if it was committed, and back otherwise.
+func (c *conversion) recover(ctx context.Context) (committed bool, _ error) {
+	data, err := durable.ReadFile(c.Root.Join(journalPath), maxJournal)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(data, &c.journal, json.RejectUnknownMembers(true))
+	}
+	if err != nil {
+		return false, fmt.Errorf("reading the journal of an interrupted conversion, %q: %w", journalPath, err)
+	}
+	if c.journal.Committed {
+		return true, c.cleanUp()
+	}
+	c.Log.Warn("an earlier conversion was interrupted: undoing it first")
+	err = c.undo(ctx)
+	c.journal = journal{}
+	return false, err
+}
+
+// aside returns where a path is kept until the commit. It is in the same folder, so that moving it needs no room.
+// systemd and both pipelines pass over names that begin with a dot.
+func (c *conversion) aside(path string) string {
+	return c.Root.Join(filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".first-format"))
+}
+
+// moveBack puts a path back that was moved aside, in the place of whatever is there now.
+func (c *conversion) moveBack(path string) error {
+	if !exists(c.aside(path)) {
+		return nil
+	}
+	if err := c.Disk.RemoveTree(c.Root.Join(path)); err != nil {
+		return err
+	}
+	return c.Disk.Rename(c.aside(path), c.Root.Join(path))
+}
+
+// undo makes the box what it was before the conversion. It may be killed and repeated.
+func (c *conversion) undo(ctx context.Context) error {
+	if !Converting(c.Root) { // only the box's new keys were made
+		_, err := c.journal.Settings.Restore(c.Root, c.Disk)
+		return err
+	}
+	c.Status("putting the old pipeline back")
+	if err := c.uninstallNewPipeline(ctx); err != nil {
+		return err
+	}
+	for _, path := range c.journal.Moved {
+		if err := c.moveBack(path); err != nil {
+			return err
+		}
+	}
+	if err := c.removeNew(); err != nil {
+		return err
+	}
+	if _, err := c.journal.Settings.Restore(c.Root, c.Disk); err != nil {
+		return err
+	}
+	if err := errors.Join(c.release(), c.Manager.Reload(ctx)); err != nil {
+		return err
+	}
+	if err := c.start(ctx, c.journal.Active); err != nil {
+		return err
+	}
+	return c.Disk.Remove(c.Root.Join(journalPath))
+}
+
+// uninstallNewPipeline stops the units of both pipelines, and removes the files of today's.
+func (c *conversion) uninstallNewPipeline(ctx context.Context) error {
+	folder := onBox(layout.OptOf, layout.Pipeline)
+	installed := c.installedPipeline()
+	// The old one too: after a power cut, a part of it may have been started.
+	if err := c.stop(ctx, slices.Concat(installed.units, c.journal.Units)); err != nil {
+		return err
+	}
+	if slices.Contains(c.journal.Moved, folder) && !exists(c.aside(folder)) { // what is installed is the old one
+		return nil
+	}
+	for _, path := range installed.paths {
+		if err := c.Disk.Remove(c.Root.Join(path)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeNew removes what was not there before the conversion.
+func (c *conversion) removeNew() error {
+	names, err := record.Components(c.Root)
+	if err != nil {
+		return err
+	}
+	var paths []string
+	for _, name := range names {
+		if !slices.Contains(c.journal.Components, name) {
+			paths = append(paths, onBox(layout.DataOf, name), onBox(layout.OptOf, name))
+		}
+	}
+	for _, path := range append(paths, c.journal.Absent...) {
+		if err := c.Disk.RemoveTree(c.Root.Join(path)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
