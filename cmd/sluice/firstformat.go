@@ -21,7 +21,7 @@ import (
 
 // howToMigrate ends the message of every verb that meets the first format.
 const howToMigrate = "'sluice migrate OLD-DEPLOYMENT-FILE -key FILE -to URL' writes the deployment to a new store, " +
-	"with a new deployment file. See docs/upgrading.md"
+	"with a new deployment file. See 'Upgrading' in the guide"
 
 // explainFirstFormat has the verbs below c name `sluice migrate` when they are given anything of the first format.
 // They don't know that format themselves, and would call it damaged or forged.

@@ -18,8 +18,7 @@ import (
 	"sluice/internal/trust"
 )
 
-// abreast is how many objects are read at once. A bucket answers each after 20 ms or so, however many are asked for: so
-// 10,000 take 0.8 s, if the processors keep up.
+// abreast is how many objects are read at once. A bucket answers each after 20 ms or so, however many are asked for.
 const abreast = 256
 
 // maxQueued is how many heartbeats may be listed and not read yet. So the listing, a page after the other, goes on

@@ -962,9 +962,8 @@ func TestEnrollKnowsReplays(t *testing.T) {
 		!strings.Contains(out, string(outcome.Replay)) {
 		t.Errorf("exit status %d: %s", status, out)
 	}
-	seen, _, err := record.Load[contract.Seen](record.State{Root: layout.Root(second), Name: "sluice"}, layout.Seen)
-	if err != nil || !seen.Channels["stable"].PromotedAt.Equal(future.Time) {
-		t.Errorf("%+v, %v", seen, err)
+	if _, err := os.Lstat(layout.Root(second).Path(layout.Opt, "")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the machine is not as it was: %v", err)
 	}
 }
 
