@@ -38,7 +38,7 @@ func TestReleasesAreNotBlamed(t *testing.T) {
 			"manifest.json": fmt.Sprintf(`{"component": "shop", "version": %q, "units": {
 				"enable": ["shop.service", "tidy.timer"], "inert": ["shop@.service", "tidy.service"],
 				"restart": [{"unit": "shop.service"}, {"unit": "shop@.service"}]},
-				"gate": {"pass_within": "10s", "soak": "1s", "probes": [{"tcp": "127.0.0.1:9999"}]}}`, version),
+				"gate": {"pass_within": "3s", "soak": "1s", "probes": [{"tcp": "127.0.0.1:9999"}]}}`, version),
 		}))))
 		last = p
 		return must[contract.Result](t)(f.Ended(ctx, p, ends))

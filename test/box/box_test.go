@@ -225,7 +225,7 @@ func TestRealServiceFromS3(t *testing.T) {
 	units := []string{"exporter.service", "exporter-tidy.timer", "exporter-tidy.service", "exporter-old.timer",
 		"exporter-old.service", "exporter-new.timer", "exporter-new.service"}
 	before := f.snapshot(t, units...)
-	r := result(f.Ended(ctx, promote(f.Promote(ctx, broken)), outcome.RolledBack))
+	r := result(f.Ended(ctx, promote(f.Promote(ctx, broken, noDeltas)), outcome.RolledBack))
 	if r.Word() != outcome.Gate || !strings.Contains(r.Reason, "418") {
 		t.Errorf("the reason: %s", r.Reason)
 	}

@@ -57,8 +57,8 @@ func TestConsoleGuide(t *testing.T) {
 		"s3://fleet?endpoint=https://s3.example.com&region=eu-1", "-cert", cert, "-tls-key", key)
 	wanted := o.vendor(w)
 
-	machine := func(name string) *Box {
-		b := boot(t, t.Name()+"-"+name, w.path(name))
+	machine := func(name string, system System) *Box {
+		b := bootWith(t, t.Name()+"-"+name, Options{NetNS: w.path(name), System: system})
 		known := must[[]byte](t)(os.ReadFile("/etc/ssl/certs/ca-certificates.crt"))
 		must[bool](t)(true, b.Write("/etc/ssl/certs/ca-certificates.crt", string(known)+string(o.authority.PEM), 0o644))
 		must[bool](t)(true, b.Write("/etc/hosts", w.hosts(), 0o644))
@@ -67,7 +67,7 @@ func TestConsoleGuide(t *testing.T) {
 		must[bool](t)(true, b.Write("/usr/sbin/policy-rc.d", "#!/bin/sh\n", 0o755))
 		return b
 	}
-	server, laptop, shop := machine(atConsole), machine(atLaptop), machine(atShop)
+	server, laptop, shop := machine(atConsole, Stock), machine(atLaptop, Minimal), machine(atShop, Minimal)
 
 	guide := string(must[[]byte](t)(os.ReadFile("../../docs/console.md")))
 	blocks := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(guide, -1)

@@ -13,6 +13,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/test/sample"
 )
 
 // An example is a folder of examples/, with its program at a version, as it is packed for a box.
@@ -42,7 +43,9 @@ func program(t *testing.T, name, version string) (dir, is string) {
 // rolls packs an example by the line in examples/README.md, promotes it, and waits for its end.
 func (f *Fleet) rolls(t *testing.T, e example, want outcome.Outcome) contract.Result {
 	t.Helper()
-	dir := t.TempDir()
+	dir := filepath.Join(f.Root, Operator, "trees", e.name) // in memory
+	must[struct{}](t)(struct{}{}, os.MkdirAll(dir, 0o755))
+	defer os.RemoveAll(dir)
 	copies := func(from string) {
 		t.Helper()
 		if out, err := exec.Command("cp", "-r", from+"/.", filepath.Join(dir, e.name)).CombinedOutput(); err != nil {
@@ -72,18 +75,36 @@ func (f *Fleet) rolls(t *testing.T, e example, want outcome.Outcome) contract.Re
 	if e.change != nil {
 		e.change(filepath.Join(dir, e.name), manifest)
 	}
+	// To compress these two takes half a minute. The line of redis has the same form.
+	quickly := (e.name == "node" || e.name == "node-red") && !sample.Exhaustive()
+	if quickly {
+		version := regexp.MustCompile(` -version (\S+)`).FindStringSubmatch(line[1])[1]
+		manifest["version"] = strings.Replace(version, "$v", e.version, 1)
+	}
 	must[struct{}](t)(struct{}{}, os.WriteFile(at, must[[]byte](t)(json.Marshal(manifest)), 0o644))
 
-	pack := exec.CommandContext(t.Context(), "bash", "-c", "v="+e.version+"; "+line[1]+" -o bundle.tar.zst")
+	var bundle string
+	if quickly {
+		bundle = f.packFolder(t, e.name, filepath.Join(dir, e.name))
+	} else {
+		bundle = f.packByCommand(t, e.name, dir, "v="+e.version+"; "+line[1])
+	}
+	return must[contract.Result](t)(f.Ended(t.Context(), must[contract.Pointer](t)(f.Promote(t.Context(), bundle)), want))
+}
+
+// packByCommand makes a bundle in the box by a command line, which is typed in a folder of this machine.
+func (f *Fleet) packByCommand(t *testing.T, name, dir, command string) string {
+	t.Helper()
+	pack := exec.CommandContext(t.Context(), "bash", "-c", command+" -o bundle.tar.zst")
 	pack.Dir = dir
 	bin := must[string](t)(filepath.Abs(os.Getenv("BIN")))
 	pack.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
 	if out, err := pack.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v: %s", line[1], err, out)
+		t.Fatalf("%s: %v: %s", command, err, out)
 	}
-	to := Operator + "/" + e.name + ".tar.zst"
+	to := Operator + "/" + name + ".tar.zst"
 	must[struct{}](t)(struct{}{}, f.Copy(filepath.Join(dir, "bundle.tar.zst"), to))
-	return must[contract.Result](t)(f.Ended(t.Context(), must[contract.Pointer](t)(f.Promote(t.Context(), to)), want))
+	return to
 }
 
 // edit returns what changes a text in a file of an example.

@@ -17,6 +17,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/record"
+	"sluice/test/sample"
 	"sluice/test/signed"
 )
 
@@ -64,7 +65,7 @@ func TestFullDisks(t *testing.T) {
 		_, _ = rand.Read(noise)
 		files := sleeper("edge", version, "100ms")
 		files["share/noise"], files["share/zeroes"] = string(noise), strings.Repeat("\x00", zeroes)
-		return must[string](t)(f.Bundle(ctx, "edge-"+version, files))
+		return f.pack(t, "edge-"+version, files)
 	}
 	must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, bundle(t, "1", 6<<20))),
 		outcome.Applied))
@@ -123,7 +124,7 @@ func TestFullDisks(t *testing.T) {
 				lock := must[*durable.Lock](t)((&durable.Disk{}).Acquire(ctx,
 					fmt.Sprintf("/proc/%d/root%s", b.pid1, layout.VerifyLock)))
 				defer lock.Release()
-				p = must[contract.Pointer](t)(f.Promote(ctx, file))
+				p = must[contract.Pointer](t)(f.Promote(ctx, file, noDeltas))
 				must[struct{}](t)(struct{}{}, Until(ctx, "the download", RollTime, func() (bool, error) {
 					_, err := os.Stat(filepath.Join(f.Root, layout.Root("/").Download("edge", version), layout.ObjectName))
 					return err == nil, err
@@ -132,7 +133,7 @@ func TestFullDisks(t *testing.T) {
 				lock.Release()
 			} else {
 				free = f.fill(t, c.folder, c.leave)
-				p = must[contract.Pointer](t)(f.Promote(ctx, file))
+				p = must[contract.Pointer](t)(f.Promote(ctx, file, noDeltas))
 			}
 			waits(t, c.what, c.says)
 			free()
@@ -145,11 +146,11 @@ func TestFullDisks(t *testing.T) {
 	t.Run("a sets/ that is full of what Sluice keeps itself", func(t *testing.T) {
 		file := bundle(t, "5", 6<<20)
 		defer f.fill(t, "opt", 10<<20)() // it needs 18 MB, and the build before the good one has 27
-		must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, file)), outcome.Applied))
+		must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, file, noDeltas)), outcome.Applied))
 	})
 }
 
-// Markers are raised a thousand times at random moments while the stages run:
+// Markers are raised hundreds of times at random moments while the stages run:
 // the last promote is handled, no unit ends in failed, and none of them spins.
 func TestMarkersRaisedWithoutEnd(t *testing.T) {
 	f := enrolled(t, "edge=stable")
@@ -162,14 +163,18 @@ func TestMarkersRaisedWithoutEnd(t *testing.T) {
 	}
 	began := time.Now()
 	var last contract.Pointer
-	for i := range 1000 {
+	perPromote := 80
+	if sample.Exhaustive() {
+		perPromote = 250
+	}
+	for i := range len(bundles) * perPromote {
 		// By the owner of the folder it would be the same: what a marker says is that it is there.
 		m := marks[mathrand.IntN(len(marks))]
 		if file, err := os.OpenFile(m, os.O_CREATE|os.O_WRONLY, 0o666); err == nil {
 			file.Close()
 		}
-		if i%250 == 100 {
-			last = must[contract.Pointer](t)(f.Promote(ctx, bundles[i/250]))
+		if i%perPromote == perPromote/2 {
+			last = must[contract.Pointer](t)(f.Promote(ctx, bundles[i/perPromote]))
 		}
 		<-time.After(time.Duration(mathrand.Int64N(int64(30 * time.Millisecond))))
 	}

@@ -73,7 +73,7 @@ func TestHealEveryFolder(t *testing.T) {
 	ctx := t.Context()
 	f.arrives(t, "1")
 	aside := filepath.Join(f.Root, "var/aside")
-	// The sample has each folder once, and each of these in turn.
+	// The sample has each folder once, with each of these in turn; and all of them on the unprivileged side.
 	turns := []string{"mode", "owner", "missing", "sticky", "a file", "closed by a list", "a link"}
 	for i, row := range layout.Folders() {
 		if strings.HasPrefix(string(row.Place), "/run/") { // is not seen from here: see TestUpkeepIsReplaced
@@ -106,7 +106,7 @@ func TestHealEveryFolder(t *testing.T) {
 			if gone && (row.Place == layout.Opt || row.Place == layout.Etc) {
 				continue // heal itself is in there, or which components there are
 			}
-			if !sample.Exhaustive() && slices.Index(turns, name) != i%len(turns) {
+			if !sample.Exhaustive() && row.Place != layout.Incoming && slices.Index(turns, name) != i%len(turns) {
 				continue
 			}
 			t.Run(string(row.Place)+"/"+name, func(t *testing.T) {

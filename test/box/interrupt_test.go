@@ -300,8 +300,10 @@ func TestInterruptedInEachPhase(t *testing.T) {
 					if t.Failed() {
 						return
 					}
-					must[string](t)(f.Sluice(ctx, "resume"))
+					// While it is held: it would try again what was interrupted.
 					back := must[contract.Pointer](t)(f.Promote(ctx, one, noDeltas))
+					must[contract.Result](t)(f.Ended(ctx, back))
+					must[string](t)(f.Sluice(ctx, "resume"))
 					must[contract.Result](t)(f.Ended(ctx, back, outcome.Applied, outcome.Noted))
 				}) {
 					return // it is held, to be looked at
@@ -321,7 +323,7 @@ func needsStrace(t *testing.T) {
 // The power goes at random instants of a roll.
 func TestPowerCutAtRandom(t *testing.T) {
 	t.Parallel()
-	boxes, cuts := 1, 5
+	boxes, cuts := 1, 3
 	if sample.Exhaustive() {
 		boxes, cuts = 3, 10
 	}

@@ -120,18 +120,19 @@ func TestComeAndGoBehindADoor(t *testing.T) {
 		interrupt func(f *Fleet) error
 	}
 	boxes := []*member{
-		{how: "killed", interrupt: func(f *Fleet) error {
-			_, err := f.Exec(ctx, "systemctl", "kill", "-s", "KILL", "sluice-apply@edge.service")
-			return err
-		}},
 		{how: "cut", interrupt: func(f *Fleet) error { return errors.Join(f.Cut(), f.Boot(ctx)) }},
 	}
 	// The sample has a first install that is undone, one that is finished, and both phases of a removal.
+	// TestComponentsAndBoxesLeave kills one.
 	type row struct{ adding, removing contract.Phase }
 	rows := []row{{"converging", "removed"}, {"gated", "removing"}}
 	failing := []contract.Phase{"reverting"}
 	if sample.Exhaustive() {
 		boxes = append(boxes,
+			&member{how: "killed", interrupt: func(f *Fleet) error {
+				_, err := f.Exec(ctx, "systemctl", "kill", "-s", "KILL", "sluice-apply@edge.service")
+				return err
+			}},
 			&member{how: "rebooted", interrupt: func(f *Fleet) error { return errors.Join(f.Halt(), f.Boot(ctx)) }})
 		rows = append(rows, row{"opening", "removing"}, row{"gating", "removed"})
 		failing = append(failing, "reverted")

@@ -17,13 +17,14 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/record"
+	"sluice/test/sample"
 )
 
 // buildHostile puts the swapping program into the box.
 func (f *Fleet) buildHostile(t *testing.T) {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "hostile")
-	c := exec.Command(goTool(), "build", "-o", out, "sluice/test/hostile")
+	c := exec.Command(goTool(), "build", "-trimpath", "-o", out, "sluice/test/hostile")
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if msg, err := c.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, msg)
@@ -71,8 +72,8 @@ var (
 		`/proc/self/.*|/proc/\d+/.*|/proc/sys/.*|/sys/(kernel/mm|fs/cgroup)(/.*)?|/dev/null|/usr/share/zoneinfo/.*)$`)
 )
 
-// Two captured programs swap whatever they can, a hundred thousand times and
-// more, while root works: with the units as they are, and with each run of stage
+// Two captured programs swap whatever they can, tens of thousands of times,
+// while root works: with the units as they are, and with each run of stage
 // traced. Root opens nothing outside of what it was given, reads no more than the
 // signed sizes, waits for nobody, and a true promote goes through afterwards.
 func TestHostileUsers(t *testing.T) {
@@ -99,7 +100,10 @@ func TestHostileUsers(t *testing.T) {
 		return err == nil, err
 	}))
 
-	const swaps = 60_000
+	swaps, leastRuns := 15_000, 15
+	if sample.Exhaustive() {
+		swaps, leastRuns = 60_000, 60
+	}
 	// Each run traced.
 	must[string](t)(f.Exec(ctx, "systemctl", "mask", "--runtime", "--now", "sluice-verify@edge.path",
 		"sluice-apply@edge.path"))
@@ -114,9 +118,9 @@ func TestHostileUsers(t *testing.T) {
 	}
 	must[string](t)(f.Exec(ctx, "mkdir", "-p", "/srv/trace"))
 	stop := f.swap(t, layout.UserVerify, out, root.Path(layout.Requested, "edge"), swaps)
-	const runs = 60
-	most, deep := int64(0), 0
-	for run := range runs {
+	const leastDeep, mostRuns = 4, 120 // about one run in four comes as far as the tree
+	most, deep, run := int64(0), 0, 0
+	for ; run < leastRuns || deep < leastDeep && run < mostRuns; run++ {
 		must[string](t)(f.Exec(ctx, "systemctl", "restart", "sluice-pointer@edge.service"))
 		name := fmt.Sprintf("/srv/trace/%d", run)
 		said, err := f.Exec(ctx, "timeout", "60", "strace", "-ff", "-y", "-s", "0", "-o", name, "-e",
@@ -139,7 +143,7 @@ func TestHostileUsers(t *testing.T) {
 		t.Error("no run came as far as the tree: this test sees nothing")
 	}
 	t.Logf("SHOW %d traced runs of stage, %d as far as the tree, read at most %d bytes of the unprivileged side, of %d "+
-		"allowed", runs, deep, most, bound)
+		"allowed", run, deep, most, bound)
 
 	// The units as they are.
 	must[string](t)(f.Exec(ctx, "systemctl", "unmask", "--runtime", "sluice-verify@edge.path", "sluice-stage@edge.path",
@@ -153,7 +157,7 @@ func TestHostileUsers(t *testing.T) {
 	for _, stop := range stops {
 		total += stop()
 	}
-	if total < 100_000 {
+	if total < 2*swaps {
 		t.Errorf("only %d swaps", total)
 	}
 	t.Logf("SHOW %d swaps by two hostile users while root works", total)

@@ -16,9 +16,9 @@ type System int
 const (
 	// Stock has the distribution's units, and all mounts of a container. Figures are measured on it.
 	Stock System = iota
-	// Minimal has only the units and mounts that Sluice needs, which halves the processor time of a roll: a
+	// Minimal has only the units and mounts that Sluice needs, which saves processor time in each roll: a
 	// daemon-reload announces each loaded unit to each client, and systemd reads the whole mount table for each path
-	// of a sandbox.
+	// of a sandbox. Its apt knows of no mirror's packages.
 	Minimal
 )
 
@@ -59,7 +59,9 @@ func (s System) install(upper string) error {
 		return err
 	}
 	if s == Minimal {
-		return installMinimalUnits(filepath.Join(lib, "system"), upper)
+		// apt reads the lists of the mirrors anew each time, for seconds.
+		return errors.Join(installMinimalUnits(filepath.Join(lib, "system"), upper),
+			hide(filepath.Join(upper, "var/lib/apt/lists")))
 	}
 	for _, unit := range masked {
 		if err := os.Symlink(os.DevNull, filepath.Join(enabled, unit)); err != nil {

@@ -22,7 +22,7 @@ import (
 // Keys are rotated, and a pointer expires, on a box that runs by itself: in its
 // sandboxes, with its three users.
 func TestTrustMovesAndPointersExpire(t *testing.T) {
-	f := enrolled(t, "quick=stable")
+	f := enrolled(t, "edge=stable")
 	ctx := t.Context()
 	sluice := func(args ...string) string {
 		t.Helper()
@@ -30,10 +30,10 @@ func TestTrustMovesAndPointersExpire(t *testing.T) {
 	}
 	bundle := func(version string) string {
 		t.Helper()
-		return must[string](t)(f.Bundle(ctx, "quick-"+version, sleeper("quick", version, "1s")))
+		return must[string](t)(f.Bundle(ctx, "edge-"+version, sleeper("edge", version, "1s")))
 	}
 	must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, bundle("1"))), outcome.Applied))
-	life := must[string](t)(f.Exec(ctx, "systemctl", "show", "-p", "InvocationID", "quick.service"))
+	life := must[string](t)(f.Exec(ctx, "systemctl", "show", "-p", "InvocationID", "edge.service"))
 
 	const draft, alice = Operator + "/trust.json", Operator + "/alice"
 	sluice("keygen", "-o", alice)
@@ -42,7 +42,7 @@ func TestTrustMovesAndPointersExpire(t *testing.T) {
 	sluice("trust", "sign", draft, "-key", Operator+"/key.key", "-yes")
 	sluice("trust", "sign", draft, "-key", alice+".key", "-yes")
 	sluice("trust", "publish", draft, "-store", f.Store, "-key", alice+".key", "-yes")
-	for _, c := range []contract.Component{"quick", layout.Pipeline} {
+	for _, c := range []contract.Component{"edge", layout.Pipeline} {
 		err := Until(ctx, fmt.Sprintf("the trust of %s to move", c), RollTime, func() (bool, error) {
 			set, err := f.State(c).Trust()
 			return set.Number == 2, err
@@ -51,11 +51,11 @@ func TestTrustMovesAndPointersExpire(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if now := must[string](t)(f.Exec(ctx, "systemctl", "show", "-p", "InvocationID", "quick.service")); now != life {
+	if now := must[string](t)(f.Exec(ctx, "systemctl", "show", "-p", "InvocationID", "edge.service")); now != life {
 		t.Error("the service was restarted")
 	}
 	err := Until(ctx, "what was handed on to be gone", RollTime, func() (bool, error) {
-		left, err := filepath.Glob(filepath.Join(f.State("quick").Path(layout.Incoming), "trust-*"))
+		left, err := filepath.Glob(filepath.Join(f.State("edge").Path(layout.Incoming), "trust-*"))
 		return len(left) == 0, err
 	})
 	if err != nil {
@@ -76,12 +76,12 @@ func TestTrustMovesAndPointersExpire(t *testing.T) {
 	if r := must[contract.Result](t)(f.Ended(ctx, p, outcome.Deferred)); r.Word() != outcome.Expired {
 		t.Errorf("%+v", r)
 	}
-	if f.running("quick") != "2" {
-		t.Errorf("runs %s", f.running("quick"))
+	if f.running("edge") != "2" {
+		t.Errorf("runs %s", f.running("edge"))
 	}
-	sluice("refresh", "quick", "-store", f.Store, "-key", alice+".key", "-expires", "14d")
+	sluice("refresh", "edge", "-store", f.Store, "-key", alice+".key", "-expires", "14d")
 	must[contract.Result](t)(f.Ended(ctx, p, outcome.Applied)) // at once: the back-off is not waited for
-	seen, _, err := record.Load[contract.Seen](f.State("quick"), layout.Seen)
+	seen, _, err := record.Load[contract.Seen](f.State("edge"), layout.Seen)
 	if w := seen.Channels["stable"]; err != nil || w.Trust != 2 || !w.PromotedAt.Equal(p.PromotedAt.Time) {
 		t.Errorf("%+v, %v", w, err)
 	}
@@ -99,10 +99,10 @@ func TestTrustMovesAndPointersExpire(t *testing.T) {
 			return false, err
 		}
 		beat, err := signed.Heartbeat(data)
-		return strings.HasPrefix(beat.Components["quick"].Pending, string(outcome.BadSignature)), err
+		return strings.HasPrefix(beat.Components["edge"].Pending, string(outcome.BadSignature)), err
 	})
-	if _, serr := os.Lstat(filepath.Join(f.Root, "srv/owned")); err != nil || serr == nil || f.running("quick") != "3" {
-		t.Errorf("runs %s: %v, %v", f.running("quick"), err, serr)
+	if _, serr := os.Lstat(filepath.Join(f.Root, "srv/owned")); err != nil || serr == nil || f.running("edge") != "3" {
+		t.Errorf("runs %s: %v, %v", f.running("edge"), err, serr)
 	}
 }
 
@@ -110,8 +110,8 @@ func TestTrustMovesAndPointersExpire(t *testing.T) {
 func (f *Fleet) takeOver(t *testing.T, p contract.Pointer, operator string) {
 	t.Helper()
 	ctx := t.Context()
-	evil := sleeper("quick", "evil", "1s")
-	evil["units/quick.service"] = strings.Replace(evil["units/quick.service"], "ExecStart=",
+	evil := sleeper("edge", "evil", "1s")
+	evil["units/edge.service"] = strings.Replace(evil["units/edge.service"], "ExecStart=",
 		"ExecStartPre=/usr/bin/touch /srv/owned\nExecStart=", 1)
 	bundle := must[string](t)(f.Bundle(ctx, "evil", evil))
 	s := must[store.Store](t)(store.Open("file://" + filepath.Join(f.Root, "srv/bucket")))
@@ -125,8 +125,8 @@ func (f *Fleet) takeOver(t *testing.T, p contract.Pointer, operator string) {
 	p.Payload.Current, p.PromotedAt, p.Trust = plan.Release, contract.At(time.Now()), 1
 	must[struct{}](t)(struct{}{}, s.Delete(ctx, contract.TrustKey(2)))
 	for at, e := range map[string]contract.Envelope{
-		contract.TrustKey(1):                      trust.Sign(contract.TrustLadder, doc.Encode(), key),
-		contract.PointerKey("quick", "stable", 1): trust.Sign(contract.PointerLadder, p.Encode(), key)} {
+		contract.TrustKey(1):                     trust.Sign(contract.TrustLadder, doc.Encode(), key),
+		contract.PointerKey("edge", "stable", 1): trust.Sign(contract.PointerLadder, p.Encode(), key)} {
 		must[string](t)(store.PutBytes(ctx, s, at, e.Encode(), store.Condition{}))
 	}
 	must[struct{}](t)(struct{}{}, fleet.Ring(ctx, s, time.Now()))
