@@ -155,7 +155,13 @@ func (w *world) row(name string, do func(t *testing.T)) {
 
 func newWorld(t *testing.T) *world {
 	t.Helper()
-	return newWorldAt(t, t.TempDir())
+	w := &world{t: t, dir: t.TempDir()}
+	if w.mayBeCopy() {
+		w.beginAsCopy()
+	} else {
+		w.begin()
+	}
+	return w
 }
 
 func newWorldAt(t *testing.T, dir string) *world {
@@ -176,7 +182,6 @@ func (w *world) begin() {
 // deploy makes a deployment in a store, and enrolls the box.
 func (w *world) deploy(url string) {
 	w.t.Helper()
-	w.root = layout.Root(filepath.Join(w.dir, "box"))
 	w.ok("sluice", "keygen", "-o", filepath.Join(w.dir, "key"))
 	w.name = cmp.Or(w.name, fmt.Sprint("d", deployments.Add(1)))
 	w.ok("sluice", "init", "-deployment", w.name, "-store", url, "-key", w.own()+".key", "-components", "edge=stable",
@@ -197,7 +202,16 @@ func (w *world) deploy(url string) {
 	w.ok("sluice", "bundle", filepath.Join(w.dir, "sluice"), "-o", filepath.Join(w.dir, "sluice.tar.zst"))
 	w.ok("sluice", "update", "-store", url, "-key", filepath.Join(w.dir, "key.key"), "-file",
 		filepath.Join(w.dir, "sluice.tar.zst"), "-yes")
-	w.ok("sluice", "enroll", filepath.Join(w.dir, "deployment.json"), "-root", string(w.root), "-label", "box-1")
+	w.ok("sluice", "enroll", filepath.Join(w.dir, "deployment.json"), "-root", filepath.Join(w.dir, "box"),
+		"-label", "box-1")
+	w.open(url)
+}
+
+// open finds the parts of a world that has been made.
+func (w *world) open(url string) {
+	w.t.Helper()
+	w.root = layout.Root(filepath.Join(w.dir, "box"))
+	var err error
 	w.store, err = store.Open(url)
 	w.must(err)
 	w.key, err = fleet.PrivateKey(filepath.Join(w.dir, "key.key"))

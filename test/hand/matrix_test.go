@@ -161,6 +161,7 @@ type siege struct {
 	*world
 	mallory, former ed25519.PrivateKey // of the attacker, and of somebody whom the operator has removed
 	theirs          contract.Pointer   // to the attacker's release, not signed yet
+	theirSetup      fleet.Plan         // what the attacker wants boxes to follow
 	once            map[string][]byte  // what the bucket once had, or what the same key signed elsewhere
 	keys            []ed25519.PublicKey
 	known           map[string]bool // what operators have signed so far, or know
@@ -241,6 +242,9 @@ func besieged(t *testing.T) *siege {
 	w.must(err)
 	s.theirs = w.evil(p)
 	s.theirs.PromotedAt = contract.At(time.Now())
+	s.theirSetup, err = fleet.PackSetup(contract.Setup{"": {"edge": "canary", "mallory": "stable"}}, nil, t.TempDir(),
+		time.Now())
+	w.must(err)
 	elsewhere := s.theirs
 	elsewhere.Deployment = contract.NewDeploymentID()
 	s.once["elsewhere"] = trust.Sign(contract.PointerLadder, elsewhere.Encode(), w.key).Encode()
@@ -409,11 +413,9 @@ func (l *liar) trust(n int, signer ed25519.PrivateKey, keys ...ed25519.PrivateKe
 // evil makes the attacker's release the current one, and lets boxes follow what he likes.
 func (l *liar) evil(signer ed25519.PrivateKey) {
 	l.put(pointerKey, trust.Sign(contract.PointerLadder, l.theirs.Encode(), signer).Encode())
-	plan, err := fleet.PackSetup(contract.Setup{"": {"edge": "canary", "mallory": "stable"}}, nil, l.t.TempDir(), l.from)
-	l.must(err)
-	l.must(plan.Mirror(l.t.Context(), l.store, func(int64, int64) {}))
+	l.must(l.theirSetup.Mirror(l.t.Context(), l.store, func(int64, int64) {}))
 	p := l.theirs
-	p.Component, p.Payload.Current = plan.Component, plan.Release
+	p.Component, p.Payload.Current = l.theirSetup.Component, l.theirSetup.Release
 	l.put(setupKey, trust.Sign(contract.PointerLadder, p.Encode(), signer).Encode())
 }
 

@@ -12,6 +12,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/test/sample"
 )
 
 // pointers are what the components of all boxes follow.
@@ -116,7 +117,7 @@ func TestPages(t *testing.T) {
 	many := &world{t: t, dir: t.TempDir(), name: "chain"}
 	many.begin()
 	d := openDesk(many)
-	t.Run("10,000 boxes", func(t *testing.T) { // alone: it counts how long the browser is busy
+	t.Run("many boxes", func(t *testing.T) { // alone: it counts how long the browser is busy
 		many.t = t
 		crowded(many, browser, d)
 	})
@@ -251,19 +252,19 @@ func story(w *world, browser context.Context, d *desk, scripts, keys bool) {
 	p.none("link", "Release")
 }
 
-// crowded is a fleet of 10,000 boxes, of which 12 need somebody.
+// crowded is a fleet of more boxes than a page may have elements, of which 12 need somebody.
 func crowded(w *world, browser context.Context, d *desk) {
 	const (
-		boxes    = 10_000
 		maxBytes = 100_000 // of the first page
 		maxNodes = 1_000
 	)
+	boxes := sample.Size(1_200, 10_000)
 	w.promote(w.bundle("1.4.0", script("1.4.0")))
 	w.promote(w.bundle("1.5.0", script("1.5.0")))
 	promoted := w.pointers()
-	how := map[int]change{4711: isDown, 815: isDown}
+	how := map[int]change{boxes / 2: isDown, 815: isDown}
 	for n := range 7 {
-		how[1000*n+17] = rollsBack
+		how[boxes/10*n+17] = rollsBack
 	}
 	for n := 1; n <= boxes; n++ {
 		w.hears(shop(n, promoted, how[n]))
@@ -277,13 +278,13 @@ func crowded(w *world, browser context.Context, d *desk) {
 	p.inspect("many")
 	eval[bool](p, `new PerformanceObserver((l) => (window.long ??= []).push(...l.getEntries().map((e) => e.duration)))
 		.observe({ type: "longtask" }), true`)
-	w.hears(shop(4711, promoted, nil))
+	w.hears(shop(boxes/2, promoted, nil))
 	p.see("heading", "11 need you")
 	size := eval[map[string]int](p, `({ bytes: document.documentElement.outerHTML.length,
 		nodes: document.querySelectorAll("*").length, long: Math.round(Math.max(0, ...window.long ?? [])) })`)
 	if size["bytes"] > maxBytes || size["nodes"] > maxNodes {
 		w.t.Errorf("a page of %d bytes and %d elements", size["bytes"], size["nodes"])
 	}
-	w.t.Logf("SHOW 10,000 boxes are a page of %d bytes and %d elements; the longest task of an update took %d ms",
-		size["bytes"], size["nodes"], size["long"])
+	w.t.Logf("SHOW %d boxes are a page of %d bytes and %d elements; the longest task of an update took %d ms",
+		boxes, size["bytes"], size["nodes"], size["long"])
 }
