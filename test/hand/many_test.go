@@ -233,9 +233,8 @@ func TestTwoHundredBoxes(t *testing.T) {
 		t.Skip("it waits for two spreads")
 	}
 	t.Parallel()
-	const halt = 3
+	const spread, halt = 30 * time.Second, 3
 	boxes := sample.Size(40, 200)
-	spread := time.Duration(boxes) * 150 * time.Millisecond
 	w := newWorld(t)
 	g := openGate(w)
 	c := gather(w, g, boxes)
@@ -302,7 +301,8 @@ func TestTwoHundredBoxes(t *testing.T) {
 	fresh, err := w.op.New(ctx)
 	w.must(err)
 	w.must(w.op.Accept(ctx, fresh))
-	status, out = update("-file", three, "-spread", (20 * spread).String(), "-halt-after", fmt.Sprint(halt))
+	long := time.Duration(boxes) * 3 * time.Second
+	status, out = update("-file", three, "-spread", long.String(), "-halt-after", fmt.Sprint(halt))
 	if status != 1 || !strings.Contains(out, "halted: ") || !strings.Contains(out, "2 is current again") {
 		t.Errorf("exit status %d: %s", status, out)
 	}

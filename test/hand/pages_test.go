@@ -272,6 +272,8 @@ func crowded(w *world, browser context.Context, d *desk) {
 	for _, n := range []int{5, 6, 7} {
 		w.silences(contract.Label(fmt.Sprintf("shop-%04d", n)))
 	}
+	// The first look checks every signature, and on a busy machine a page would not wait for that.
+	w.ok("sluice", "status", "-deployment", w.name)
 	p := signIn(w, browser, d, "viewer", true, false)
 	p.see("heading", "12 need you")
 	p.see("link", "7 boxes")
