@@ -206,6 +206,19 @@ func TestMarkersRaisedWithoutEnd(t *testing.T) {
 		if most := int(took/time.Second) + 2; runs > most || runs == 0 {
 			t.Errorf("%s ran %d times in %s", step, runs, took)
 		}
+		// A busy machine does not come to that many anyway.
+		var start, exit int64 // microseconds
+		must[struct{}](t)(struct{}{}, Until(ctx, step+" to end", RollTime, func() (bool, error) {
+			out, err := f.Exec(ctx, "systemctl", "show", "-P", "ExecMainStartTimestampMonotonic", "-P",
+				"ExecMainExitTimestampMonotonic", fmt.Sprintf("sluice-%s@edge.service", step))
+			if err == nil {
+				_, err = fmt.Sscan(out, &start, &exit)
+			}
+			return err == nil && exit > start, err
+		}))
+		if lasted := time.Duration(exit-start) * time.Microsecond; lasted < time.Second {
+			t.Errorf("the last run of %s took %s", step, lasted)
+		}
 	}
 }
 

@@ -168,8 +168,8 @@ var sampledPhases = map[string][]contract.Phase{
 	"inside":    {"gating"},
 	"read-only": {"opening", "reverting"},
 
-	"rebooted": {"converging", "gating", "reverted"},
-	"cut":      {"opening", "gated", "reverting"},
+	"rebooted": {"converging", "gating", "reverting"}, // in the others apply may finish before the box is down
+	"cut":      {"opening", "gated", "reverted"},
 }
 
 // inside kills apply, which runs by hand, together with the service that it rolls: it

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -169,10 +170,18 @@ func TestComeAndGoBehindADoor(t *testing.T) {
 	}
 	gone := func(t *testing.T) {
 		each(t, func(t *testing.T, b *member) {
+			// Soon after a boot heal runs by itself. It is no look: it costs as much as half a roll.
+			heal := time.NewTicker(5 * time.Second)
+			defer heal.Stop()
 			must[struct{}](t)(struct{}{}, Until(ctx, "edge to be removed", RollTime, func() (bool, error) {
-				if exists(b.State("edge").Path(layout.DataOf)) { // soon after a boot, it runs by itself
-					_, err := b.Exec(ctx, "systemctl", "start", "sluice-heal.service")
-					return false, err
+				if exists(b.State("edge").Path(layout.DataOf)) {
+					select {
+					case <-heal.C:
+						_, err := b.Exec(ctx, "systemctl", "start", "sluice-heal.service")
+						return false, err
+					default:
+						return false, nil
+					}
 				}
 				return b.State("edge").Removed() && !b.State("edge").Open(), nil
 			}))
