@@ -276,6 +276,8 @@ const maxMemory = 4 << 20
 // and the strict decoder both say so. None makes a decoder panic, or take more than
 // its share of memory.
 func TestDecodersAgreeWithTheirRules(t *testing.T) {
+	// Each measurement stops the world, and on a busy machine that waits until every other thread has had its turn.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	r := rand.New(rand.NewPCG(1, 2))
 	docs := goldens(t)
 	const rounds = 600 // of each golden document

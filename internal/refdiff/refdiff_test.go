@@ -99,7 +99,9 @@ func TestAnyFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	progress := t.Log // on a busy machine this takes so long that the tally would take silence for a hang
 	rapid.Check(t, func(t *rapid.T) {
+		progress("the next pair")
 		from := rapid.IntRange(0, len(program)-1).Draw(t, "from")
 		old := program[from:min(len(program), from+rapid.IntRange(0, 1<<16).Draw(t, "length"))]
 		switch kind := rapid.IntRange(0, 15).Draw(t, "kind"); {
