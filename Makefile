@@ -25,7 +25,7 @@ export CGO_ENABLED := 0
 # For packages/install.
 export GO VERSION SOURCE_DATE_EPOCH MAINTAINER DESTDIR PREFIX OUT SLUICE BUNDLES
 
-.PHONY: build pipeline packages check test exhaustive powercut demo reproduce lint vuln fuzz bench install clean need-root
+.PHONY: build pipeline packages check test exhaustive powercut demo released reproduce lint vuln fuzz bench install clean need-root
 
 build: ## the programs, into bin/
 	$(GO) build -trimpath -buildvcs=false -ldflags "$(LDFLAGS)" -o $(OUT)/ ./cmd/...
@@ -56,6 +56,9 @@ powercut: need-root ## the power cut at every point of every roll, on ext4 and x
 
 demo: need-root ## a throwaway box that rolls itself
 	test/run demo
+
+released: ## renew what the tests keep of each release in test/released
+	test/run released
 
 reproduce: ## two builds of this commit, from a clone and from a tarball, are the same bytes
 	test/run reproduce

@@ -147,12 +147,17 @@ func showMigration(page *screen.Page, m migrate.Migration, plan *migrate.Plan) {
 	page.Line(screen.Plain, "%s becomes %s, without earlier releases: none of them reads the new store.", layout.Pipeline,
 		m.Pipeline.Release.Version)
 	page.Line(screen.Plain, "Boxes follow %s.", follow(contract.Setup{"": plan.Follow}))
+	page.Line(screen.Plain, "The keys are those of trust document %d, of %s. Check that you published none since.",
+		plan.OldTrust, plan.Trust.PromotedAt.Format(time.DateOnly))
 	for _, family := range fleet.Families {
 		keys := plan.Trust.Payload.Families[family]
 		page.Line(screen.Plain, "A %s document needs %d of these keys:", family, keys.Threshold)
 		for _, id := range keys.Keys {
 			page.Line(screen.Plain, "  %s", id)
 		}
+	}
+	if len(plan.Tokens) > 0 { // nobody signs these
+		page.Line(screen.Plain, "A door lets in the tokens of %s.", strings.Trim(fmt.Sprint(plan.Tokens), "[]"))
 	}
 	if len(plan.Boxes) > 0 {
 		page.Line(screen.Plain, "Boxes that have reported to it: %d. Each reads it until you enroll the box again.",

@@ -91,7 +91,8 @@ func (o *operator) back(ctx context.Context, op *fleet.Operator, all []fleet.Sho
 			return err
 		}
 		if fleet.NeverRan(p.Pointer, r.To, rows) {
-			proposal.Warnings = append(proposal.Warnings, fmt.Sprintf("no box has ever run %s %s", p.Component, r.To))
+			proposal.Warnings = append(proposal.Warnings, fmt.Sprintf("no box has reported that it ran %s %s", p.Component,
+				r.To))
 		}
 		r.WithData = proposal.Data != nil && proposal.Data.Returns
 		goal[p.Component], says = r, append(says, proposal)

@@ -40,9 +40,12 @@ const stepTime = 15 * time.Second
 // It changes nothing outside that tree, only needs the right to read, and tells the
 // service manager nothing: there is none on a scratch tree.
 func SelfTest(ctx context.Context, root layout.Root, status func(string, ...any)) error {
-	if err := record.Decodable(root); err != nil {
-		return fmt.Errorf("a record of this box can't be read by this build (a box of the first format needs 'sluice "+
-			"migrate' and 'sluice enroll'): %w", err)
+	if err := record.Readable(root, contract.Spoken); err != nil {
+		return fmt.Errorf("a record of this box can't be read by this build: %w", err)
+	}
+	if err := record.DecodeOwn(root); err != nil {
+		return fmt.Errorf("this build can't decode what the running one has written (a box of the first format needs "+
+			"'sluice migrate' and 'sluice enroll'): %w", err)
 	}
 	self, err := os.Executable()
 	if err != nil {

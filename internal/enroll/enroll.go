@@ -58,6 +58,9 @@ func (e *Enroller) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := e.mayEnter(); err != nil {
+		return err
+	}
 	if err := e.RunWith(ctx, Hooks{}); err != nil {
 		return errors.Join(err, e.undo(context.WithoutCancel(ctx), before))
 	}
@@ -67,22 +70,20 @@ func (e *Enroller) Run(ctx context.Context) error {
 // Hooks let a caller act between the steps of an enrolment. Each may be nil.
 type Hooks struct {
 	// Admitted is called once the store has the box's keys, and before the box's settings change.
-	Admitted func(store.Store) error
+	Admitted func() error
 	// Following is called with all that the box follows, before the programs that would install it are started.
 	Following func([]contract.Component) error
 }
 
-// RunWith is Run for a caller that has steps of its own, and undoes a failure itself.
+// RunWith is Run for a caller that has steps of its own, decides itself whether the box may enter, and undoes a
+// failure.
 func (e *Enroller) RunWith(ctx context.Context, hooks Hooks) error {
 	began := time.Now()
-	first, err := trust.First(e.Deployment.Trust.Encode())
+	first, err := e.FirstTrust()
 	if err != nil {
-		return fmt.Errorf("the deployment's trust document: %w", err)
-	}
-	e.first = first
-	if err := e.mayEnter(); err != nil {
 		return err
 	}
+	e.first = first
 	if err := e.owners(); err != nil {
 		return err
 	}
@@ -105,7 +106,7 @@ func (e *Enroller) RunWith(ctx context.Context, hooks Hooks) error {
 		return err
 	}
 	if hooks.Admitted != nil {
-		if err := hooks.Admitted(s); err != nil {
+		if err := hooks.Admitted(); err != nil {
 			return err
 		}
 	}
@@ -166,11 +167,24 @@ func (e *Enroller) RunWith(ctx context.Context, hooks Hooks) error {
 	return e.heard(ctx, s, contract.Label(box.Label), began)
 }
 
+// FirstTrust checks and returns the trust document of the deployment file.
+func (e *Enroller) FirstTrust() (trust.Set, error) {
+	first, err := trust.First(e.Deployment.Trust.Encode())
+	if err != nil {
+		return first, fmt.Errorf("the deployment's trust document: %w", err)
+	}
+	return first, nil
+}
+
 // mayEnter returns an error if this box is one of another deployment.
 func (e *Enroller) mayEnter() error {
+	first, err := e.FirstTrust()
+	if err != nil {
+		return err
+	}
 	for _, name := range []contract.Component{layout.Box, layout.Pipeline} {
 		set, err := record.State{Root: e.Root, Name: name}.Trust()
-		if err == nil && set.Document.Deployment != e.first.Document.Deployment {
+		if err == nil && set.Document.Deployment != first.Document.Deployment {
 			return outcome.Config("this machine is a box of another deployment, %s, and can be in one only. To change, run "+
 				"'sluice leave' first. Nothing was changed", set.Document.Deployment)
 		}

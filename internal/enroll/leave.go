@@ -221,14 +221,33 @@ func (l *Leaver) stays() []string {
 			out = append(out, fmt.Sprintf("%s: %s", name, r.Reason))
 		}
 	}
+	for _, name := range Unmanaged(l.Root) {
+		out = append(out, fmt.Sprintf("%s: it stays in %s, with its units: no component can have this name", name,
+			l.Root.Path(layout.OptOf, name)))
+	}
 	return out
+}
+
+// Unmanaged returns the names of what is installed like a component, under a name that none can have. Sluice's programs
+// pass over it, and its services may run from there.
+func Unmanaged(root layout.Root) []string {
+	var names []string
+	links, _ := filepath.Glob(root.Path(layout.Current, "*"))
+	for _, link := range links {
+		name := filepath.Base(filepath.Dir(link))
+		if _, err := contract.Parse[contract.Component](name); err != nil && !strings.HasPrefix(name, ".") {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // sweep removes Sluice's own folders and files. By now none of its programs is left.
 func (l *Leaver) sweep(ctx context.Context) error {
 	store := l.Root.Join(storeDropIn)
-	edited, err := l.edited()
-	err = errors.Join(err, l.Disk.Remove(store), l.empty(l.Root.Path(layout.Opt, ""), edited...),
+	kept, err := l.edited()
+	kept = append(kept, Unmanaged(l.Root)...)
+	err = errors.Join(err, l.Disk.Remove(store), l.empty(l.Root.Path(layout.Opt, ""), kept...),
 		l.empty(l.Root.Path(layout.Data, "")))
 	if left, rerr := os.ReadDir(filepath.Dir(store)); rerr == nil && len(left) == 0 { // else it has the owner's own
 		err = errors.Join(err, l.Disk.Remove(filepath.Dir(store)))

@@ -76,7 +76,7 @@ func undone(p contract.PointerPayload) (left []contract.Version) {
 	return left
 }
 
-// NeverRan reports whether it is certain that no box has ever run an earlier release of a pointer.
+// NeverRan reports whether no box has run an earlier release of a pointer, for all that boxes have recorded.
 func NeverRan(p contract.Pointer, v contract.Version, rows []Row) bool {
 	counts := counting(rows)
 	return slices.ContainsFunc(rows, func(r Row) bool { return r.Component == string(p.Component) && counts(r) }) &&

@@ -19,8 +19,10 @@ import (
 	"sluice/internal/fleet"
 	"sluice/internal/layout"
 	"sluice/internal/record"
+	"sluice/internal/systemd"
 	"sluice/test/fault"
 	"sluice/test/recorder"
+	"sluice/test/released"
 	"sluice/test/sample"
 	"sluice/test/tree"
 )
@@ -105,7 +107,7 @@ func (b *oldBox) checkConverted(before map[string]string) {
 	if IsOldBox(b.root) || Converting(b.root) {
 		t.Fatalf("it is old: %t; the conversion is open: %t", IsOldBox(b.root), Converting(b.root))
 	}
-	check(t, record.Decodable(b.root))
+	check(t, record.DecodeOwn(b.root))
 	after := b.contents()
 	for _, path := range changed(before, after) {
 		if strings.Contains(path, ".first-format") || strings.HasSuffix(path, ".hold") {
@@ -143,14 +145,24 @@ func TestConvert(t *testing.T) {
 	t.Parallel()
 	o := migrated(t)
 	b := newOldBox(t, o)
+	write(t, b.root.Join("/usr/local/bin/sluice"), "the old command", 0o755)
 	before := b.contents()
 	check(t, b.convert(nil))
 	b.checkConverted(before)
 	if conf, err := config.LoadComponent(b.root, "hello"); err != nil || conf.Pinned || conf.Channel != "stable" {
 		t.Errorf("'sluice set' does not decide about hello: %+v, %v", conf, err)
 	}
-	if !strings.Contains(b.log.String(), "component sync keeps running") {
-		t.Errorf("the reserved name is not told: %s", &b.log)
+	for _, warning := range []string{"component sync keeps running", "may be the old command"} {
+		if !strings.Contains(b.log.String(), warning) {
+			t.Errorf("it does not say %q: %s", warning, &b.log)
+		}
+	}
+	leaver := enroll.Leaver{Root: b.root, Disk: &durable.Disk{}, Manager: b.manager, Log: slog.New(slog.DiscardHandler),
+		Status: func(string, ...any) {}}
+	stays, err := leaver.Run(t.Context())
+	if err != nil || !exists(b.root.Join("/opt/sluice/sync/current/share/x")) ||
+		!strings.Contains(strings.Join(stays, "\n"), "sync: it stays") {
+		t.Errorf("leaving has taken the files of sync, or does not tell of them: %q, %v", stays, err)
 	}
 }
 
@@ -186,6 +198,61 @@ func TestOwnersChoicesStay(t *testing.T) {
 	}
 }
 
+// The old pipeline leaves a component alone that it does not follow. Today's would remove it.
+func TestUnfollowedComponentKeepsRunning(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t)
+	write(t, o.path("none.json"), strings.Replace(read(t, old("deployment.json")), `"hello": "stable"`, `"hello": "none"`,
+		1), 0o644)
+	o.ok(with(o.migration(), old("deployment.json"), "none.json")...)
+	for name, unfollow := range map[string]func(b *oldBox){
+		"a channel that is called none": func(b *oldBox) { b.replace("/etc/sluice/hello.conf", "SLUICE_CHANNEL=none\n") },
+		"no configuration":              func(b *oldBox) { check(b.t, os.Remove(b.root.Join("/etc/sluice/hello.conf"))) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newOldBox(t, o)
+			unfollow(b)
+			check(t, b.convert(nil))
+			if !config.Held(b.root, "hello") || !strings.Contains(b.log.String(), "follows no channel of hello") {
+				t.Errorf("held: %t: %s", config.Held(b.root, "hello"), &b.log)
+			}
+		})
+	}
+}
+
+// The enroll of release a235723 gives an old box settings and trust that its programs can't read.
+func TestBoxThatASecondFormatEnrollHasBroken(t *testing.T) {
+	t.Parallel()
+	o := migrated(t)
+	b := newOldBox(t, o)
+	for _, name := range []string{"hello", "sluice"} { // with a later document, that enroll stops before the trust
+		check(t, os.Remove(b.root.TrustFile(name, 2)))
+	}
+	second, dir := released.SecondFormat.Tree(t), tree.InMemory(t)
+	for _, args := range [][]string{{"init", "-store", "file://" + dir, "-components", "hello=stable", "-o", "new.json"},
+		{"enroll", "new.json", "-root", string(b.root)}} {
+		if out, err := command(dir, second.Bin("sluice"), args...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	before := b.contents()
+	check(t, b.convert(nil))
+	b.checkConverted(before)
+}
+
+// A unit that was failing before must not keep the undo, and so every later try, from ending.
+func TestUndoSurvivesAnOldUnitThatFails(t *testing.T) {
+	t.Parallel()
+	b := newOldBox(t, migrated(t))
+	b.manager.OnStart = func(_ string, unit *systemd.Unit) string {
+		unit.ActiveState = "failed"
+		return "failed"
+	}
+	if err := b.convert(nil); err == nil || Converting(b.root) || !IsOldBox(b.root) {
+		t.Errorf("open: %t, old: %t: %v", Converting(b.root), IsOldBox(b.root), err)
+	}
+}
+
 func TestConversionIsRefused(t *testing.T) {
 	t.Parallel()
 	o := migrated(t)
@@ -196,6 +263,16 @@ func TestConversionIsRefused(t *testing.T) {
 			var err error
 			b.deployment, err = fleet.ReadDeployment(other.deploymentFile())
 			check(b.t, err)
+		},
+		"the keys in this file are older": func(b *oldBox) { // the store has lost the document that removed a key
+			stale := newOperator(b.t)
+			check(b.t, os.Remove(stale.path("old", contract.TrustKey(2))))
+			check(b.t, os.RemoveAll(stale.path("old", contract.PointersPrefix)))
+			stale.ok(with(with(stale.migration(), old("daily.key"), old("first.key")), old("spare.key"), old("first.key"))...)
+			var err error
+			b.deployment, err = fleet.ReadDeployment(stale.deploymentFile())
+			check(b.t, err)
+			check(b.t, os.Remove(b.root.TrustFile("hello", 2))) // so that it has a key in common
 		},
 		"a roll of hello was interrupted": func(b *oldBox) { b.replace("/opt/sluice/hello/journal.json", "{}") },
 		"digest-mismatch": func(b *oldBox) {
@@ -281,7 +358,7 @@ func TestConversionFailsAnywhere(t *testing.T) {
 func TestTodaysPipelineFailsOnOldBox(t *testing.T) {
 	t.Parallel()
 	prepare(t)
-	for name, removed := range map[string]string{"trust": "*/staged.json", "records": "*/trust"} {
+	for name, removed := range map[string]string{"trust": "sluice/staged.json", "records": "sluice/trust"} {
 		t.Run(name, func(t *testing.T) {
 			root := tree.InMemory(t)
 			tree.Link(t, root, old("box"))

@@ -18,6 +18,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"sluice/internal/apply"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
@@ -148,5 +149,8 @@ func IsOldStore(ctx context.Context, s store.Store) bool {
 // both releases call themselves 0.1.0.
 func IsOldPipeline(m contract.Manifest) bool {
 	return m.Component == layout.Pipeline && m.Reads[contract.RecordsLadder] == contract.One &&
-		m.Ships("sluice-fetch.service") && !m.Ships("sluice-upkeep.service")
+		m.Ships(apply.FetchService) && !m.Ships(upkeepService)
 }
+
+// upkeepService came with the second format.
+const upkeepService = "sluice-upkeep.service"

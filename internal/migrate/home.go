@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"path/filepath"
 
@@ -14,8 +15,8 @@ import (
 	"sluice/internal/store"
 )
 
-// A migration leaves one of these files in the home that it makes, with the URLs of both stores. Only a home that
-// says "migrating" may be written anew: nobody has been given its deployment file.
+// A migration leaves one of these files in the home that it makes, with the URLs of both stores. Only the same
+// migration writes a home anew, and only while that says "migrating" and the new store holds no deployment.
 const (
 	migratingFile = "migrating"
 	migratedFile  = "migrated"
@@ -50,8 +51,12 @@ func findHome(m Migration) (newHome, error) {
 	}
 	interrupted, ours, err := home.marker(migratingFile)
 	home.resumed = ours
-	if err == nil && !interrupted {
-		_, err = fleet.NewHomeOf(m.Name)
+	if err != nil || ours {
+		return home, err
+	}
+	if _, err = fleet.NewHomeOf(m.Name); err != nil && interrupted { // its boxes may be enrolled already
+		err = fmt.Errorf("%w. %q names the stores of an interrupted migration: run that again, or remove the folder", err,
+			filepath.Join(home.dir, migratingFile))
 	}
 	return home, err
 }

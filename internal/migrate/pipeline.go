@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -81,7 +80,10 @@ func (c *conversion) running(ctx context.Context, files []string) ([]string, err
 // active returns the units that keep a pipeline going. All others are started by these.
 func (c *conversion) active(ctx context.Context, files []string) ([]string, error) {
 	units, err := c.running(ctx, files)
-	return slices.DeleteFunc(units, func(name string) bool { return !unit.Armed(name) && name != apply.FetchService }), err
+	daemons := []string{apply.FetchService, upkeepService}
+	return slices.DeleteFunc(units, func(name string) bool {
+		return !unit.Armed(name) && !slices.Contains(daemons, name)
+	}), err
 }
 
 // stop stops the units of some unit files: first those that would start the others again.
@@ -107,12 +109,4 @@ func (c *conversion) stop(ctx context.Context, files []string) error {
 		}
 	}
 	return nil
-}
-
-func (c *conversion) start(ctx context.Context, units []string) error {
-	var errs []error
-	for _, name := range units {
-		errs = append(errs, c.Manager.Start(ctx, name))
-	}
-	return errors.Join(errs...)
 }

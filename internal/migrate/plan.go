@@ -40,8 +40,10 @@ type Key struct {
 // A Plan is a migration that was checked. Nothing of it is written yet.
 type Plan struct {
 	Trust    contract.Trust     // the first document of the new store: the keys of the newest old one
+	OldTrust int                // the number of that one
 	Pointers []contract.Pointer // as the old store has them
 	Follow   contract.Section   // what boxes follow
+	Tokens   []contract.Label   // of the boxes that a door lets in by a token
 	Boxes    []contract.Label   // that have reported to the old store
 	Warnings []string
 
@@ -88,6 +90,10 @@ func (m Migration) Plan(ctx context.Context, status func(format string, args ...
 	if p.tokens, _, err = token.Read(ctx, m.From, ""); err != nil {
 		return nil, err
 	}
+	for _, owner := range p.tokens.Tokens {
+		p.Tokens = append(p.Tokens, owner.Label)
+	}
+	slices.Sort(p.Tokens)
 	p.Boxes, err = p.source.boxes(ctx)
 	return p, err
 }
@@ -134,12 +140,12 @@ func checkKeys(document contract.Trust, keys []Key) error {
 }
 
 // planTrust carries over who may sign. The chain begins anew: its earlier documents can only be signed again with
-// keys that may be long gone.
+// keys that may be long gone. The document keeps its time, by which a box can tell that it knows of no newer one.
 func (p *Plan) planTrust(old contract.Trust) {
 	now := p.migration.Now
+	p.OldTrust = old.Payload.Number
 	p.Trust = old
 	p.Trust.Deployment = contract.NewDeploymentID()
-	p.Trust.PromotedAt = contract.At(now)
 	p.Trust.Payload.Number = 1
 	if expires := old.Payload.ExpiresAt; !expires.IsZero() && !now.Before(expires.Time) { // no box could be converted
 		p.Trust.Payload.ExpiresAt = contract.At(now.Add(expires.Sub(old.PromotedAt.Time).Abs()))

@@ -94,7 +94,8 @@ func TestMigrate(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
 	out := o.ok(o.migration()...)
-	for _, want := range []string{"hello      canary   1.2", "hello      stable   1.1", "sync@stable is left out"} {
+	for _, want := range []string{"hello      canary   1.2", "hello      stable   1.1", "sync@stable is left out",
+		"trust document 2", "tokens of box-1"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("it does not say %q: %s", want, out)
 		}
@@ -336,6 +337,20 @@ func TestMigratedHomeIsKept(t *testing.T) {
 	check(t, os.RemoveAll(o.path("new/control")))
 	before := contents(t, o.dir)
 	status, out := o.run(o.migration()...)
+	if paths := changed(before, contents(t, o.dir)); status == 0 || len(paths) > 0 {
+		t.Errorf("exit status %d, and it has written %q: %s", status, paths, out)
+	}
+}
+
+// Nor may another migration take the home of one that was interrupted after its commit.
+func TestInterruptedHomeIsKept(t *testing.T) {
+	t.Parallel()
+	o := migrated(t)
+	home := filepath.Dir(o.deploymentFile())
+	check(t, os.Rename(filepath.Join(home, migratedFile), filepath.Join(home, migratingFile)))
+	check(t, os.Mkdir(o.path("another"), 0o755))
+	before := contents(t, o.dir)
+	status, out := o.run(with(o.migration(), "file://"+o.path("new"), "file://"+o.path("another"))...)
 	if paths := changed(before, contents(t, o.dir)); status == 0 || len(paths) > 0 {
 		t.Errorf("exit status %d, and it has written %q: %s", status, paths, out)
 	}

@@ -5,30 +5,14 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/go-json-experiment/json/jsontext"
-
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
-	"sluice/internal/trust"
 )
 
-// records are root's records of a component, except the trust documents. Each comes with a way to decode it.
-var records = []struct {
-	place  layout.Place
-	decode func(data []byte) error
-}{
-	{layout.Seen, decode[contract.Seen]},
-	{layout.Applied, decode[contract.Applied]},
-	{layout.Result, decode[contract.Result]},
-	{layout.StagedRecord, decode[contract.Staged]},
-	{layout.Versions, decode[contract.Versions]},
-	{layout.Journal, decode[contract.Journal]},
-	{layout.Drift, decode[contract.Drift]},
-	{layout.Trial, decode[contract.Trial]},
-}
-
-func decode[T contract.Record](data []byte) error { return contract.Spoken.DecodeRecord(data, new(T)) }
+// records are root's records of a component, except the trust documents.
+var records = []layout.Place{layout.Seen, layout.Applied, layout.Result, layout.StagedRecord, layout.Versions,
+	layout.Journal, layout.Drift, layout.Trial}
 
 // Readable returns an error for the first record of the box that is newer than speaks. It ignores
 // damaged records.
@@ -38,60 +22,54 @@ func Readable(root layout.Root, speaks contract.Speaks) error {
 		return err
 	}
 	for _, name := range names {
-		for _, r := range records {
-			if err := checkIfWhole(root.Path(r.place, string(name)), speaks.CheckRecord); err != nil {
+		state := State{Root: root, Name: name}
+		for _, place := range records {
+			data, err := durable.ReadFile(state.Path(place), contract.MaxRecord)
+			if errors.Is(err, fs.ErrNotExist) || err != nil && damages(err) {
+				continue
+			}
+			if err != nil {
 				return err
+			}
+			if err := speaks.CheckRecord(trimPadding(data)); err != nil {
+				return fmt.Errorf("%q: %w", state.Path(place), err)
 			}
 		}
 	}
 	return nil
 }
 
-// Decodable returns an error for the first trust document or record of the box that this build can't decode. A
-// version number is not enough to tell: documents of the first format have the same numbers, and other members.
-func Decodable(root layout.Root) error {
-	names, err := Components(root)
-	if err != nil {
-		return err
+// DecodeOwn returns an error if this build can't decode the trust and the records of the pipeline itself. A version
+// number does not tell: documents of the first format have the same numbers, and other members.
+//
+// In a self-update, the running pipeline has just read or written these, so they are not damaged. Those of another
+// component may be, and that must not keep a box from its update.
+func DecodeOwn(root layout.Root) error {
+	s := State{Root: root, Name: layout.Pipeline}
+	number, err := s.TrustNumber()
+	if number > 0 {
+		_, err = s.Trust()
 	}
-	for _, name := range names {
-		state := State{Root: root, Name: name}
-		newest, err := state.TrustNumber()
+	var damaged *DamagedError
+	for _, err := range []error{
+		decode[contract.Journal](s, layout.Journal),
+		decode[contract.Staged](s, layout.StagedRecord),
+		decode[contract.Applied](s, layout.Applied),
+		decode[contract.Seen](s, layout.Seen),
+		decode[contract.Result](s, layout.Result),
+		err,
+	} {
+		if errors.As(err, &damaged) {
+			return fmt.Errorf("%q: %w", damaged.Path, damaged.Err)
+		}
 		if err != nil {
 			return err
 		}
-		if err := checkIfWhole(root.TrustFile(string(name), newest), decodeTrust); err != nil {
-			return err
-		}
-		for _, r := range records {
-			if err := checkIfWhole(state.Path(r.place), r.decode); err != nil {
-				return err
-			}
-		}
 	}
 	return nil
 }
 
-func decodeTrust(data []byte) error {
-	_, err := trust.Accepted(data)
+func decode[T contract.Record](s State, p layout.Place) error {
+	_, _, err := Load[T](s, p)
 	return err
-}
-
-// checkIfWhole checks a file that is well-formed JSON. Anything else is damage, which no build can read. It must not
-// keep a box from the update that may repair it.
-func checkIfWhole(path string, check func(data []byte) error) error {
-	data, err := durable.ReadFile(path, max(contract.MaxRecord, contract.MaxEnvelope))
-	if errors.Is(err, fs.ErrNotExist) || err != nil && damages(err) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if !jsontext.Value(data).IsValid() {
-		return nil
-	}
-	if err := check(trimPadding(data)); err != nil {
-		return fmt.Errorf("%q: %w", path, err)
-	}
-	return nil
 }

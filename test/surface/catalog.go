@@ -27,6 +27,7 @@ var documents = []document{
 	{"pending", "records", ".schema .waited_ms"},
 	{"pointer", "pointer", ".payload.current"},
 	{"result", "records", ".schema .took_ms"},
+	{"saved-setting", "", ".path .exists"},
 	{"seen", "records", ".schema .channels"},
 	{"staged", "records", ".schema .manifest_sha256 !.at"},
 	{"tokens", "records", ".schema .tokens"},
