@@ -101,6 +101,11 @@ func firstFormatCause(ctx context.Context, err error, set *flag.FlagSet, operand
 			return outcome.Config("%q is a trust document of the first format. %s", file, howToMigrate)
 		}
 	}
+	if which := set.Lookup("deployment"); which != nil && errors.Is(err, fleet.ErrNoDeployment) {
+		if home, err := fleet.FindHome(which.Value.String(), ""); err == nil && migrate.Interrupted(home) {
+			return outcome.Config("'sluice migrate' was interrupted before it had written the new store: run it again")
+		}
+	}
 	url := set.Lookup("store")
 	if url == nil || url.Value.String() == "" || errors.Is(err, store.ErrTransient) {
 		return nil

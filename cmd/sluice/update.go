@@ -94,11 +94,16 @@ func (u *updating) run(ctx context.Context, args []string) error {
 		return outcome.Usage("-min-age is for what another channel has: add -from CHANNEL")
 	}
 	nothing := func() bool { return len(u.files) == 0 && u.releases == "" && u.from == "" }
-	if nothing() && want == layout.Pipeline {
+	ownVersion := u.version == "" || u.version == program.Version
+	if nothing() && want == layout.Pipeline && ownVersion {
 		u.files = enclosed()
 	}
 	if nothing() {
 		_, _ = u.home(ctx) // its settings may name a vendor's releases. That there is no home is the lesser mistake
+	}
+	if nothing() && want == layout.Pipeline && !ownVersion {
+		return outcome.Usage("this command came with Sluice %s, and not %s: give -file BUNDLE or -releases URL, or go back "+
+			"with 'sluice rollback sluice'", program.Version, u.version)
 	}
 	if nothing() && want == layout.Pipeline {
 		return outcome.Usage("nothing to promote: no bundle of Sluice came with this command. Run that of a package, " +

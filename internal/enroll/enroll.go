@@ -49,7 +49,8 @@ type Enroller struct {
 	Steps  *slog.Logger // of the programs that it runs
 	Status func(format string, args ...any)
 
-	first trust.Set // the deployment's trust document
+	first    trust.Set // the deployment's trust document
+	newcomer *newcomer // nil unless this run has introduced the box under a name that it did not have there
 }
 
 // Run enrolls the box. If that fails, it leaves the machine as it was.
@@ -99,6 +100,10 @@ func (e *Enroller) RunWith(ctx context.Context, hooks Hooks) error {
 		return err
 	}
 	if _, err := store.Pointer(ctx, s, contract.Spoken, layout.Box, contract.Channel(box.Channel)); store.IsNotExist(err) {
+		if !e.holdsDeployment(ctx, s) {
+			return outcome.Config("%s does not hold the deployment of this file: check that it is the right store, and that "+
+				"it is mounted. Nothing was changed", s)
+		}
 		return outcome.Config("nothing is promoted for boxes of channel %s: check -channel, or let the operator run 'sluice "+
 			"set -channel %[1]s -new'. Nothing was changed", box.Channel)
 	}
@@ -174,6 +179,13 @@ func (e *Enroller) FirstTrust() (trust.Set, error) {
 		return first, fmt.Errorf("the deployment's trust document: %w", err)
 	}
 	return first, nil
+}
+
+// holdsDeployment reports whether a store has the trust document of the deployment file.
+func (e *Enroller) holdsDeployment(ctx context.Context, s store.Store) bool {
+	data, _ := store.TrustDocument(ctx, s, e.first.Number)
+	theirs, err := trust.First(data)
+	return err == nil && theirs.Document.Deployment == e.first.Document.Deployment
 }
 
 // mayEnter returns an error if this box is one of another deployment.

@@ -63,6 +63,7 @@ func (e *Enroller) introduce(ctx context.Context, s store.Store, label contract.
 	} else if err := e.publish(ctx, s, label, next.public()); err != nil {
 		return err
 	}
+	e.newcomer = &newcomer{s, label} // only now: until here the name may be another box's
 	for _, path := range e.keyFiles() {
 		if err := e.Disk.Rename(path+nextKey, path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

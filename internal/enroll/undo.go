@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"sluice/internal/apply"
 	"sluice/internal/contract"
@@ -79,7 +80,7 @@ func (s Settings) Restore(root layout.Root, disk *durable.Disk) (changed bool, _
 		}
 		changed = true
 		path := root.Join(was.Path)
-		// The store has the new keys for good. Without them, the next try would find the box's name taken.
+		// The store may have the new keys for good. Without them, the next try would find the box's name taken.
 		if is.Exists && slices.Contains(keyPaths[:], was.Path) {
 			if err := disk.WriteFile(path+nextKey, is.Data, is.Mode); err != nil {
 				return changed, err
@@ -132,6 +133,7 @@ func (e *Enroller) undo(ctx context.Context, before snapshot) error {
 		err = errors.Join(e.Manager.Reload(ctx), apply.Restart(ctx, e.Manager, apply.FetchService))
 		e.Log.Warn("this box has its earlier settings back")
 	}
+	e.Retract(ctx)
 	if err != nil {
 		return fmt.Errorf("putting back the settings that this machine had: %w", err)
 	}
@@ -143,4 +145,26 @@ func (e *Enroller) undo(ctx context.Context, before snapshot) error {
 		}
 	}
 	return err
+}
+
+// A newcomer is a box that a store has only just heard of.
+type newcomer struct {
+	store store.Store
+	label contract.Label
+}
+
+// retractTime is how long the store is waited for, which may be why the enrolment has failed.
+const retractTime = 10 * time.Second
+
+// Retract removes from the store what a failed enrolment has said of a new box, so that its operator does not take the
+// box for enrolled. A door lets no box remove anything: there the row stays, and becomes silent.
+func (e *Enroller) Retract(ctx context.Context) {
+	if e.newcomer == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, retractTime)
+	defer cancel()
+	for _, key := range []string{contract.StatusKey(e.newcomer.label), contract.EnrolmentKey(e.newcomer.label)} {
+		_ = e.newcomer.store.Delete(ctx, key)
+	}
 }

@@ -95,6 +95,10 @@ func ConvertBox(ctx context.Context, e *enroll.Enroller) error {
 	if undoErr := c.undo(context.WithoutCancel(ctx)); undoErr != nil {
 		return errors.Join(err, fmt.Errorf("%w: putting the old pipeline back: %w", ErrConverting, undoErr))
 	}
+	quiet.Retract(context.WithoutCancel(ctx))
+	if ctx.Err() != nil { // what the steps say of being stopped is untrue by now
+		err = nil
+	}
 	return errors.Join(err, errors.New("this box is as it was"))
 }
 

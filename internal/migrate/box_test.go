@@ -274,6 +274,7 @@ func TestConversionIsRefused(t *testing.T) {
 			check(b.t, err)
 			check(b.t, os.Remove(b.root.TrustFile("hello", 2))) // so that it has a key in common
 		},
+		"does not hold the deployment of this file": func(b *oldBox) { b.deployment.Store = "file://" + old("store") },
 		"a roll of hello was interrupted": func(b *oldBox) { b.replace("/opt/sluice/hello/journal.json", "{}") },
 		"digest-mismatch": func(b *oldBox) {
 			bundles, _ := filepath.Glob(strings.TrimPrefix(b.deployment.Store, "file://") + "/bootstrap/sluice/*/*")
@@ -287,6 +288,9 @@ func TestConversionIsRefused(t *testing.T) {
 			before := b.contents()
 			if err := b.convert(nil); err == nil || !strings.Contains(err.Error(), says) {
 				t.Errorf("it says: %v", err)
+			}
+			if exists(filepath.Join(strings.TrimPrefix(b.deployment.Store, "file://"), contract.EnrolmentKey("box-1"))) {
+				t.Error("the store takes the box for enrolled")
 			}
 			b.checkUntouched(before)
 		})

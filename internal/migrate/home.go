@@ -54,11 +54,16 @@ func findHome(m Migration) (newHome, error) {
 	if err != nil || ours {
 		return home, err
 	}
-	if _, err = fleet.NewHomeOf(m.Name); err != nil && interrupted { // its boxes may be enrolled already
-		err = fmt.Errorf("%w. %q names the stores of an interrupted migration: run that again, or remove the folder", err,
-			filepath.Join(home.dir, migratingFile))
+	if _, err = fleet.NewHomeOf(m.Name); err != nil && (interrupted || exists(filepath.Join(home.dir, migratedFile))) {
+		err = fmt.Errorf("%w. It is of a migration between other stores. If that was a mistake, and no box is enrolled in "+
+			"it, remove %q", err, home.dir)
 	}
 	return home, err
+}
+
+// Interrupted reports whether the migration that makes a home has not ended.
+func Interrupted(home *fleet.Home) bool {
+	return home.Dir != "" && exists(filepath.Join(home.Dir, migratingFile))
 }
 
 // checkStore returns an error if the new store has anything that this migration did not write.

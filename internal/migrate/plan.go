@@ -70,6 +70,9 @@ func (m Migration) Plan(ctx context.Context, status func(format string, args ...
 	if err := p.home.checkStore(ctx, m.To); err != nil {
 		return nil, err
 	}
+	if err := p.checkApart(); err != nil {
+		return nil, err
+	}
 	p.planTrust(newest.Document)
 	var reserved []string
 	if p.Pointers, reserved, err = p.source.pointers(ctx, newest); err != nil {
@@ -102,6 +105,22 @@ func (p *Plan) warn(format string, args ...any) {
 	if warning := fmt.Sprintf(format, args...); !slices.Contains(p.Warnings, warning) {
 		p.Warnings = append(p.Warnings, warning)
 	}
+}
+
+// checkApart looks whether one store lies in the other: whoever removes the old one at the end may remove both. A
+// deployment that has a whole bucket can't avoid that without a new one.
+func (p *Plan) checkApart() error {
+	from, _, _ := strings.Cut(p.migration.From.String(), "?")
+	to, _, _ := strings.Cut(p.migration.To.String(), "?")
+	inside := func(inner, outer string) bool { return strings.HasPrefix(inner, strings.TrimSuffix(outer, "/")+"/") }
+	switch {
+	case !inside(from, to) && !inside(to, from):
+	case strings.HasPrefix(to, "file:"):
+		return outcome.Usage("one of %s and %s lies in the other: give -to a folder of its own", from, to)
+	default:
+		p.warn("one of the two stores lies in the other: mind that when you remove the old one")
+	}
+	return nil
 }
 
 // signers returns those of keys that may sign a family of documents, each once.

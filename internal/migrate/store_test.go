@@ -115,9 +115,9 @@ func TestMigrate(t *testing.T) {
 		t.Errorf("rollback: %s", out)
 	}
 	for _, args := range [][]string{{"rollback", "sluice", "-yes"}, {"rollback", "sluice", "-to", "0.1.0", "-yes"},
-		{"update", "-file", old("pipeline.tar.zst"), "-yes"}} {
+		{"update", "sluice", "-version", "0.1.0", "-yes"}, {"update", "-file", old("pipeline.tar.zst"), "-yes"}} {
 		if status, out := o.run(args...); status == 0 {
-			t.Errorf("%q leads to a pipeline of the first format: %s", args, out)
+			t.Errorf("%q says that it leads to a pipeline of the first format: %s", args, out)
 		}
 	}
 
@@ -176,6 +176,8 @@ func TestRefusals(t *testing.T) {
 			args: func(o operator, a []string) []string {
 				return with(a, "file://"+o.path("new"), "file://"+o.path("old"))
 			}},
+		"to the folder above the old store": {status: outcome.ExitUsage, says: "lies in the other",
+			args: func(o operator, a []string) []string { return with(a, "file://"+o.path("new"), "file://"+o.dir) }},
 		"nobody says yes": {status: outcome.ExitUsage, says: "add -yes",
 			args: func(_ operator, a []string) []string { return with(a, "-yes") }},
 		"a door, and none for the new store": {status: outcome.ExitUsage, says: "-box-store",
@@ -313,8 +315,9 @@ func TestKilledAtEachWrite(t *testing.T) {
 			if exists(o.path("new", contract.TrustKey(1))) {
 				committed++
 				o.checkMigrated()
-			} else if status, out := o.run("history"); status == 0 {
-				t.Errorf("half a store passes for a deployment: %s", out)
+			} else if status, out := o.run("history"); status == 0 ||
+				exists(o.deploymentFile()) && !strings.Contains(out, "'sluice migrate' was interrupted") {
+				t.Errorf("of half a store, history says: %s", out)
 			}
 			o.ok(o.migration()...)
 			o.checkMigrated()

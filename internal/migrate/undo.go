@@ -8,6 +8,7 @@ import (
 
 	"sluice/internal/layout"
 	"sluice/internal/record"
+	"sluice/internal/systemd"
 )
 
 // undo makes the box what it was before the conversion. It may be killed and repeated.
@@ -48,7 +49,7 @@ func (c *conversion) uninstallNewPipeline(ctx context.Context) error {
 	folder := onBox(layout.OptOf, layout.Pipeline)
 	installed := c.installedPipeline()
 	// The old one too: after a power cut, a part of it may have been started.
-	if err := c.stop(ctx, slices.Concat(installed.units, c.journal.Units)); err != nil {
+	if err := c.stop(ctx, slices.Concat(installed.units, c.journal.Units, []string{systemd.RunPattern})); err != nil {
 		return err
 	}
 	if slices.Contains(c.journal.Moved, folder) && !exists(c.aside(folder)) { // what is installed is the old one

@@ -177,6 +177,9 @@ func TestUpgradeFromFirstFormat(t *testing.T) {
 	if after := u.run(state); after != before {
 		t.Errorf("the box was\n%s\nand is\n%s", before, after)
 	}
+	if reports := u.run("find /root/hidden/status -type f"); reports != "" {
+		t.Errorf("the store takes the box for enrolled: %s", reports)
+	}
 	u.run("rm /srv/bucket/status/boxes/*; systemctl restart sluice-fetch")
 	u.await(environment + "sluice-old status | grep 'hello.*current'")
 

@@ -6,5 +6,5 @@
 //
 // testdata has what each release has stored, for trees without history. Its keys guard nothing. To make it anew:
 //
-//	GOLDEN=new go test ./test/compat -run TestStoredCopies
+//	make released
 package compat

@@ -2,7 +2,7 @@
 // members of JSON, words, routes, metrics, units and keys of configuration files. testdata has the listing of each
 // release, and the tests hold today's against them. After adding a release to released.All, write its listing:
 //
-//	go test ./test/surface -run TestListingsAreGenerated -update
+//	make released
 //
 // A listing has one fact on each line, in the terms of users. What the built programs can be asked, they are asked. The
 // rest is read from the source, where things are found by the JSON members and the words that they have (catalog.go),
