@@ -20,6 +20,7 @@ import (
 // The README's first box, command by command as they stand there, in a fresh box: from a folder, from an
 // S3 bucket, from behind a door, and with `make install` in the place of the package.
 func TestReadme(t *testing.T) {
+	t.Parallel()
 	data, err := os.ReadFile("../../README.md")
 	if err != nil {
 		t.Fatal(err)
