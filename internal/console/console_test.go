@@ -435,12 +435,9 @@ func (w writes) Write(p []byte) (int, error) { w(p); return len(p), nil }
 
 // What a command has left running does not hold it up, with or without a terminal.
 func TestLeftOver(t *testing.T) {
-	// A terminal hangs up on what is left. Under nohup, commands would inherit that this signal is ignored.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
-	defer signal.Reset(syscall.SIGHUP)
-	// What is left waits for a pipe that stays open as long as this test runs.
+	// What is left outlives the terminal's hangup, and waits for a pipe that stays open as long as this test runs.
 	pipe := filepath.Join(t.TempDir(), "pipe")
-	d := newDesk(t, fmt.Sprintf(`exec 3<%q; read -r line <&3 & echo here`, pipe))
+	d := newDesk(t, fmt.Sprintf(`trap '' HUP; exec 3<%q; read -r line <&3 & echo here`, pipe))
 	d.must(syscall.Mkfifo(pipe, 0o600))
 	writer, err := os.OpenFile(pipe, os.O_RDWR, 0)
 	d.must(err)

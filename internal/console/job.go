@@ -121,6 +121,8 @@ func (c *Console) start(who visitor, o remote.Order, dir string) (*job, error) {
 		if master, slave, err = pty.Open(); err == nil {
 			size := &pty.Winsize{Rows: cmp.Or(o.Rows, 24), Cols: cmp.Or(o.Columns, 80)}
 			err = errors.Join(quiet(slave, o.Terminal[remote.Stdout] || o.Terminal[remote.Stderr]), pty.Setsize(master, size))
+			// Package pty leaves the master blocking, and then a read heeds no deadline.
+			err = errors.Join(err, unix.SetNonblock(int(master.Fd()), true))
 			from = append(from, source{master, remote.Stderr})
 		}
 		if o.Terminal[0] {
