@@ -275,7 +275,7 @@ func TestConversionIsRefused(t *testing.T) {
 			check(b.t, os.Remove(b.root.TrustFile("hello", 2))) // so that it has a key in common
 		},
 		"does not hold the deployment of this file": func(b *oldBox) { b.deployment.Store = "file://" + old("store") },
-		"a roll of hello was interrupted": func(b *oldBox) { b.replace("/opt/sluice/hello/journal.json", "{}") },
+		"a roll of hello was interrupted":           func(b *oldBox) { b.replace("/opt/sluice/hello/journal.json", "{}") },
 		"digest-mismatch": func(b *oldBox) {
 			bundles, _ := filepath.Glob(strings.TrimPrefix(b.deployment.Store, "file://") + "/bootstrap/sluice/*/*")
 			spoilt := strings.ToUpper(read(b.t, bundles[0]))[:len(read(b.t, bundles[0]))]

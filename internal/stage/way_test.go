@@ -198,7 +198,7 @@ func TestWay(t *testing.T) {
 	}
 }
 
-// A thousand small files are flushed together. dpkg flushes each: 1,039 times for these.
+// A thousand small files are flushed together.
 func TestFlushes(t *testing.T) {
 	s, key := newStore(t, 1000)
 	w, flushes := newTraveller(t, s, key), 0
