@@ -42,6 +42,7 @@ import (
 var uses = map[string][]string{
 	"keygen": nil, "bundle": nil, "box": nil, "sync": nil, "hold": nil, "resume": nil, "leave": nil,
 	"delta make": nil, "delta apply": nil, "delta info": nil,
+	"migrate": nil, // it reads a store of the first format: TestRefusals of internal/migrate lies to it
 
 	"init": {"-o OUT/new.json", "! -deployment another -store STORE"},
 	"join": {"DEPLOYMENT -deployment another"},
