@@ -45,8 +45,8 @@ func TestLeftoversOfAHostileUser(t *testing.T) {
 	ctx := t.Context()
 	in, out := string(layout.Root("/").Path(layout.Incoming, "edge")),
 		string(layout.Root("/").Path(layout.Verified, "edge"))
-	// fetch may raise its marker right then.
-	const folder = "until mkdir -m700 fetched; do rm -rf fetched; done; touch fetched/x"
+	// fetch may raise its marker right then, and verify takes the folder as soon as it has that name.
+	const folder = "until rm -rf fetched new && mkdir -m700 new && touch new/x && mv -T new fetched; do :; done"
 	for i, c := range []struct{ name, user, script string }{
 		{"a FIFO for a verdict", "sluice-verify", "rm -f OUT/verdict.json; mkfifo OUT/verdict.json"},
 		{"a FIFO in a tree", "sluice-verify", "mkdir -p OUT/NEXT/tree; mkfifo OUT/NEXT/tree/manifest.json"},
