@@ -77,10 +77,15 @@ func TestTheStoreIsOff(t *testing.T) {
 	must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
 	for range outcome.MaxAttempts { // fetch has root asked once a minute
 		const stage = "sluice-stage@edge.service"
-		status := must[string](t)(f.Exec(ctx, "sh", "-c", "systemctl start "+stage+
-			"; systemctl show -P ExecMainStatus "+stage))
-		if status != fmt.Sprintln(outcome.ExitDeferred) {
-			t.Errorf("root was asked, and exited %s", status)
+		_, _ = f.Exec(ctx, "systemctl", "start", stage) // its exit status is looked at below
+		var shown string
+		// fetch may have started the next run by now, which has no status yet.
+		must[bool](t)(true, Until(ctx, "stage to end", RollTime, func() (ended bool, err error) {
+			shown, err = f.Exec(ctx, "systemctl", "show", "-p", "ExecMainCode,ExecMainStatus", stage)
+			return err == nil && !strings.Contains(shown, "ExecMainCode=0\n"), err
+		}))
+		if !strings.Contains(shown, fmt.Sprintf("ExecMainStatus=%d\n", outcome.ExitDeferred)) {
+			t.Errorf("root was asked, and ended with %s", shown)
 		}
 	}
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
