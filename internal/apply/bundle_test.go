@@ -51,7 +51,8 @@ func anyFolder(t *rapid.T) folder {
 		f.files[path], f.modes[path] = text, mode
 	}
 	add("bin/edge", "#!/bin/sh\necho edge "+pick("version", "1", "1.1", "")+"\n", "0755")
-	add("etc/edge.conf", "x", "0644")
+	// If it is executable it may be the probe, and nobody can know beforehand whether a probe passes.
+	add("etc/edge.conf", "#!/bin/sh\n", "0644")
 	service := func(name, kind string) string {
 		return "[Service]\n" + pick(name+" type", kind, "", "Type=oneshot\n", "Type=exec\n", "Type=notify\n", "Type=dbus\n",
 			"Type=oneshot\nRemainAfterExit=yes\n") +
