@@ -8,6 +8,8 @@ COMMIT := $(shell packages/version $(if $(VERSION),2>/dev/null))
 VERSION ?= $(word 1,$(COMMIT))
 MAINTAINER := The Sluice Authors <sluice@example.com>
 PLATFORM := $(shell $(GO) env GOOS 2>/dev/null)-$(shell $(GO) env GOARCH 2>/dev/null)
+# Only the operator's command runs elsewhere than on Linux.
+COMMANDS := $(if $(filter linux-%,$(PLATFORM)),./cmd/...,./cmd/sluice)
 DESTDIR ?=
 PREFIX ?= /usr/local
 FUZZTIME ?= 10m
@@ -22,13 +24,15 @@ BUNDLES ?= $(OUT)/$(BUNDLE)
 SOURCE_DATE_EPOCH ?= $(word 2,$(COMMIT))
 LDFLAGS := -s -w -X sluice/internal/program.Version=$(VERSION) -X sluice/internal/program.Date=$(SOURCE_DATE_EPOCH)
 export CGO_ENABLED := 0
+# The platform linux-arm means ARMv7 with a floating-point unit, as Debian's armhf does.
+export GOARM := 7
 # For packages/install.
 export GO VERSION SOURCE_DATE_EPOCH MAINTAINER DESTDIR PREFIX OUT SLUICE BUNDLES
 
-.PHONY: build pipeline packages check test exhaustive powercut demo released reproduce lint vuln fuzz bench install clean need-root
+.PHONY: build pipeline packages check test exhaustive powercut vm demo released reproduce lint vuln fuzz bench install clean need-root
 
 build: ## the programs, into bin/
-	$(GO) build -trimpath -buildvcs=false -ldflags "$(LDFLAGS)" -o $(OUT)/ ./cmd/...
+	$(GO) build -trimpath -buildvcs=false -ldflags "$(LDFLAGS)" -o $(OUT)/ $(COMMANDS)
 
 pipeline: build ## the component sluice, as a bundle in bin/
 	rm -rf $(OUT)/pipeline $(OUT)/sluice_*_$(PLATFORM).tar.zst
@@ -39,7 +43,7 @@ pipeline: build ## the component sluice, as a bundle in bin/
 	sed 's/"@VERSION@"/"$(VERSION)", "platform": "$(PLATFORM)"/' units/manifest.json >$(OUT)/pipeline/manifest.json
 	$(SLUICE) bundle $(OUT)/pipeline -o $(OUT)/$(BUNDLE)
 
-packages: ## .deb and .rpm of the command and of the door, for each of ARCHES, into bin/packages/
+packages: ## for each of ARCHES, into bin/packages/: .deb and .rpm, or an archive of the command for macOS
 	test/run packages
 
 check: ## what needs neither root nor a box, in under a minute
@@ -53,6 +57,9 @@ exhaustive: need-root ## the same, with every row of those tables
 
 powercut: need-root ## the power cut at every point of every roll, on ext4 and xfs
 	test/run powercut
+
+vm: need-root ## the packages under Debian's kernel in qemu, for amd64 and arm64, with a power cut; 32-bit ARM under qemu-arm
+	test/run vm
 
 demo: need-root ## a throwaway box that rolls itself
 	test/run demo

@@ -9,9 +9,9 @@ package main
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"runtime"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
@@ -70,6 +70,20 @@ func open(set *flag.FlagSet, common *program.Common, box *config.Box) (store.Sto
 	return store.OpenAs(box.Store, store.IdentityIn(common.Root().Path(layout.Identity, "")))
 }
 
+// salvage opens the store in spite of a mistake in box.conf, so that the operator hears of it.
+func salvage(root layout.Root, box *config.Box, mistake error) (store.Store, error) {
+	salvaged, err := config.Salvage(root, *box)
+	if err != nil {
+		return nil, errors.Join(mistake, err)
+	}
+	*box = salvaged
+	s, err := store.OpenAs(box.Store, store.IdentityIn(root.Path(layout.Identity, "")))
+	if err != nil {
+		return nil, errors.Join(mistake, err)
+	}
+	return s, nil
+}
+
 func verb(name, short string, run func(context.Context, *fetch.Fetcher) error) *ffcli.Command {
 	set, common, box := flags(name)
 	return &ffcli.Command{Name: name, ShortHelp: short, ShortUsage: "fetch " + name + " [flags]", FlagSet: set,
@@ -85,7 +99,12 @@ func verb(name, short string, run func(context.Context, *fetch.Fetcher) error) *
 			if err := common.RunBy(layout.UserFetch); err != nil {
 				return err
 			}
+			supervised := name == "watch" && program.Started()
 			s, err := open(set, common, box)
+			salvaged := err != nil && supervised && config.CheckBox(root) != nil
+			if salvaged {
+				s, err = salvage(root, box, err)
+			}
 			if err != nil {
 				return err
 			}
@@ -103,7 +122,7 @@ func verb(name, short string, run func(context.Context, *fetch.Fetcher) error) *
 			id := store.IdentityIn(root.Path(layout.Identity, ""))
 			key := func() (ed25519.PrivateKey, error) { return fetch.ReadKey(id(fetch.KeyFile)) }
 			return run(ctx, &fetch.Fetcher{Key: key, Root: root, Disk: disk, Store: s, Box: *box, Only: only, Log: program.Log,
-				Status: program.Status, Beat: program.Beat})
+				Status: program.Status, Beat: program.Beat, Supervised: supervised && root.Live(), Salvaged: salvaged})
 		})}
 }
 
@@ -115,7 +134,7 @@ func pointer() *ffcli.Command {
 		LongHelp: "Writes the signed pointer to $RUNTIME_DIRECTORY, which systemd sets, with the trust documents that\n" +
 			"root does not have yet. Without that variable it writes the pointer to standard output.",
 		Exec: program.Alone(func(ctx context.Context) error {
-			folder := os.Getenv("RUNTIME_DIRECTORY")
+			folder := program.RuntimeDirectory()
 			if *keep {
 				fetch.Keep(ctx, folder)
 				return nil

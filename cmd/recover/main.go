@@ -22,6 +22,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/record"
+	"sluice/internal/selfcheck"
 	"sluice/internal/systemd"
 )
 
@@ -70,8 +71,14 @@ func heal() *ffcli.Command {
 			manager := systemd.Of(common.Root())
 			defer manager.Close()
 			all := func(record.State) bool { return true }
-			return errors.Join(apply.Folders(ctx, common.Root(), manager, program.Log),
+			err := errors.Join(apply.Folders(ctx, common.Root(), manager, program.Log),
 				each(common, all, func(a *apply.Applier) error { return a.Heal(ctx, *urgent) }))
+			if *urgent && manager.Live() && program.Started() {
+				if err := selfcheck.StandIn(ctx, common.Root(), manager); err != nil {
+					program.Log.Warn(fmt.Sprintf("%s, ignoring", err))
+				}
+			}
+			return err
 		})}
 }
 

@@ -45,6 +45,16 @@ func two(usage string, out *string,
 	}
 }
 
+// readForDelta reads a file whole. It refuses one that is too large before that fills the memory.
+func readForDelta(name string) ([]byte, error) {
+	if st, err := os.Stat(name); err == nil {
+		if err := refdiff.CheckSize(st.Size()); err != nil {
+			return nil, fmt.Errorf("%q is too large: %w", name, err)
+		}
+	}
+	return os.ReadFile(name)
+}
+
 func deltaMake() *ffcli.Command {
 	set := flag.NewFlagSet("sluice delta make", flag.ContinueOnError)
 	out := set.String("o", "", "`file` to write")
@@ -52,11 +62,11 @@ func deltaMake() *ffcli.Command {
 	return &ffcli.Command{Name: "make", ShortHelp: "make a delta between two files", ShortUsage: usage, FlagSet: set,
 		Exec: two(usage, out, func(ctx context.Context, old, new string) error {
 			signal.Reset(unix.SIGINT, unix.SIGTERM) // a ^C ends it at once: what takes long here writes nothing
-			from, err := os.ReadFile(old)
+			from, err := readForDelta(old)
 			if err != nil {
 				return err
 			}
-			to, err := os.ReadFile(new)
+			to, err := readForDelta(new)
 			if err != nil {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	neturl "net/url"
 	"os"
@@ -137,7 +138,11 @@ func interview(ctx context.Context, url, components *string) error {
 	program.Eprintf("Which folder or bucket can both this machine and your boxes reach? A bucket is like\n" +
 		"s3://bucket/prefix?endpoint=https://s3.example.com&region=eu-1, with its credentials in\n" +
 		"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.\n")
-	said, err := answer(ctx, "store ["+usualStore+"]:", usualStore)
+	question, usual := "store ["+usualStore+"]:", usualStore
+	if !contract.Here().IsLinux() { // it can't be its own box, so a folder of its own serves nobody
+		question, usual = "store:", ""
+	}
+	said, err := answer(ctx, question, usual)
 	if err != nil {
 		return err
 	}
@@ -195,7 +200,7 @@ func firstPromotes(ctx context.Context, s store.Store, h *fleet.Home, key string
 	}
 	begun := !box.PromotedAt.IsZero()
 	if begun && len(follow) > 0 && !maps.Equal(withPipeline(follow), withPipeline(setup.For(""))) {
-		return nil, false, outcome.Usage("boxes follow something else already: change that with 'sluice set'")
+		return nil, false, outcome.Guide("boxes follow something else already: change that with 'sluice set'")
 	}
 	pipeline, err := op.Look(ctx, contract.Target{Component: layout.Pipeline, Channel: kind})
 	if err != nil {
@@ -246,13 +251,25 @@ func withPipeline(section contract.Section) map[contract.Component]contract.Chan
 // enclosed returns the bundles of Sluice that were installed together with this command, one for each
 // platform.
 func enclosed() []string {
-	path, err := os.Executable()
+	path, err := executable()
 	if err != nil {
 		return nil
 	}
-	files, _ := filepath.Glob(filepath.Join(filepath.Dir(path), "../share/sluice",
-		"sluice_"+program.Version+"_*"+bundle.Suffix))
+	dir := filepath.Join(filepath.Dir(path), "../share/sluice")
+	files, _ := fs.Glob(os.DirFS(dir), "sluice_"+program.Version+"_*"+bundle.Suffix) // dir itself is no pattern
+	for i, name := range files {
+		files[i] = filepath.Join(dir, name)
+	}
 	return files
+}
+
+// executable returns the file of this command. On macOS, os.Executable names the link by which it was started.
+func executable() (string, error) {
+	path, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(path)
 }
 
 // kind is the channel of component box that boxes follow, unless they are enrolled with another.
@@ -279,7 +296,7 @@ func (a *access) known() (*fleet.Home, error) {
 	case err != nil:
 		return nil, err
 	case h.Dir == "":
-		return nil, outcome.Usage("%q is a file, and only a machine that has joined the deployment can change it: run "+
+		return nil, outcome.Guide("%q is a file, and only a machine that has joined the deployment can change it: run "+
 			"'sluice join' first", a.deployment)
 	}
 	return h, h.Complete(a.set)
@@ -312,6 +329,9 @@ func begin(ctx context.Context, s store.Store, name string, d contract.Deploymen
 		return nil, err
 	}
 	if err := fleet.Unprepared(ctx, s); err != nil {
+		return nil, err
+	}
+	if err := store.CheckConditions(ctx, s); err != nil {
 		return nil, err
 	}
 	daily, err := signingKey(dir, key)
@@ -495,7 +515,7 @@ func pack() *ffcli.Command {
 				args = []string{bundle.NameOf(*from) + bundle.FolderSuffix}
 			}
 			if len(args) != 1 {
-				return outcome.Usage("give one folder: sluice bundle DIR")
+				return outcome.Guide("give one folder: sluice bundle DIR")
 			}
 			if folder := filepath.Dir(*out); !exists(folder) {
 				return outcome.Usage("there is no folder %q for the bundle", folder)
@@ -540,9 +560,9 @@ func checkFolder(ctx context.Context, dir string, version contract.Version) (con
 	case filepath.Base(dir) == contract.ManifestName:
 		return contract.Manifest{}, outcome.Usage("%q is a file: give the folder that has it", dir)
 	case !st.IsDir():
-		return contract.Manifest{}, outcome.Usage("%q is a file: 'sluice bundle -from %[1]s' makes a folder of it", dir)
+		return contract.Manifest{}, outcome.Guide("%q is a file: 'sluice bundle -from %[1]s' makes a folder of it", dir)
 	case !exists(filepath.Join(dir, contract.ManifestName)):
-		return contract.Manifest{}, outcome.Usage("%q has no %s, which says what the bundle is: 'sluice bundle -from %[1]s' "+
+		return contract.Manifest{}, outcome.Guide("%q has no %s, which says what the bundle is: 'sluice bundle -from %[1]s' "+
 			"makes a folder that has one", dir, contract.ManifestName)
 	}
 	m, err := bundle.Read(dir)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"slices"
 	"strings"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
@@ -13,7 +12,6 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/fleet"
-	"sluice/internal/layout"
 	"sluice/internal/migrate"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
@@ -34,7 +32,7 @@ func explainFirstFormat(c *ffcli.Command) *ffcli.Command {
 		return c
 	}
 	c.Exec = func(ctx context.Context, operands []string) error {
-		if err := errors.Join(refuseOldBox(c, operands), refuseOldPipeline(c.FlagSet)); err != nil {
+		if err := refuseOldPipeline(c.FlagSet); err != nil {
 			return err
 		}
 		err := verb(ctx, operands)
@@ -47,25 +45,6 @@ func explainFirstFormat(c *ffcli.Command) *ffcli.Command {
 		return err
 	}
 	return c
-}
-
-// refuseOldBox returns an error if a verb of a box's owner would misread the box.
-func refuseOldBox(c *ffcli.Command, operands []string) error {
-	rootFlag := c.FlagSet.Lookup("root")
-	if rootFlag == nil || c.Name == "enroll" {
-		return nil
-	}
-	root := layout.Root(rootFlag.Value.String())
-	if migrate.Converting(root) {
-		return migrate.ErrConverting
-	}
-	holdsBox := slices.Contains([]string{"hold", "resume"}, c.Name) && len(operands) == 0 // the same file in both formats
-	if holdsBox || !migrate.IsOldBox(root) {
-		return nil
-	}
-	return outcome.Config("this is a box of the first format. Its own command is %s/bin/sluice. To convert it, let the "+
-		"operator run 'sluice migrate', and run 'sluice enroll' here with the new deployment file",
-		layout.Root("/").Path(layout.Current, layout.Pipeline))
 }
 
 // refuseOldPipeline returns an error if -file names programs that could not read the store they are promoted to.

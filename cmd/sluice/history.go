@@ -16,6 +16,7 @@ import (
 	"sluice/internal/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/reason"
 	"sluice/internal/screen"
 )
 
@@ -119,8 +120,11 @@ func endingsTable(endings []fleet.BoxChange, now time.Time) screen.Table {
 	for _, e := range endings {
 		row := screen.Row{Tone: endingTones[e.Outcome], Cells: []string{screen.When(e.At.Time, now), string(e.Component),
 			string(e.Channel), string(e.Version), string(e.Outcome), downloaded(e.Downloaded)}}
+		if e.Reason.List().Has(reason.LateFailures...) {
+			row.Tone = screen.Bad
+		}
 		if e.Reason != "" {
-			row.Notes = []string{e.Reason}
+			row.Notes = []string{string(e.Reason)}
 		}
 		t.Rows = append(t.Rows, row)
 	}

@@ -6,6 +6,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/fleet"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // before is a time before the moment of all screens.
@@ -36,5 +37,5 @@ var endings = []fleet.BoxChange{
 func ending(c contract.Component, v contract.Version, ago time.Duration, how outcome.Outcome,
 	why string) fleet.BoxChange {
 	return fleet.BoxChange{Component: c, Ended: contract.Ended{Tuple: contract.Tuple{Channel: "stable", Version: v},
-		Outcome: how, Reason: why, At: before(ago)}}
+		Outcome: how, Reason: reason.Text(why), At: before(ago)}}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -65,25 +64,21 @@ func (u *updating) propose(ctx context.Context, plan fleet.Plan, rows []fleet.Ro
 				"begin too late. Or give it longer with -expires", screen.Exact(life))
 		}
 	}
+	forecast := fleet.Forecast{Plan: plan, Urgent: u.urgent, Brief: u.yes && !u.plan}
+	p.says.Warnings = unusual
 	if setup != nil {
+		forecast.Setup = setup.after
+		p.says.Changes = setup.changes
+		p.says.Readers = setup.readers
 		p.says.Warnings = append(fleet.Blind(u.channel, setup.after, rows),
 			u.op.Retries(ctx, u.channel, setup.before, setup.after, rows)...)
-		p.says.Changes, p.says.Restarts = setup.changes, u.op.Revalued(ctx, setup.before, setup.after)
-		p.says.Removes = u.op.Removals(ctx, u.channel, setup.before, setup.after, rows)
-		p.says.Readers = setup.readers
-		if len(p.says.Restarts)+len(p.says.Removes) > 0 {
-			p.says.Windows = fleet.Windows(p.says.Reaches, func(fleet.Row) contract.Setup { return setup.after })
+	}
+	if u.plan || !u.yes { // nobody should agree to what is refused afterwards
+		if err := u.op.Refuses(ctx, p.shown, plan); err != nil {
+			return p, err
 		}
-		return p, nil
 	}
-	p.says.Restarts, p.says.Warnings = plan.Restarts, unusual
-	lacking, err := u.op.Lacking(ctx, plan, p.says.Boxes())
-	if err != nil { // only this depends on it
-		p.says.Warnings = append(p.says.Warnings, "can't tell whether boxes have the values that it needs: "+err.Error())
-	}
-	for _, text := range slices.Sorted(maps.Keys(lacking)) {
-		p.says.Warnings = append(p.says.Warnings, fmt.Sprintf("%s. Until then it waits on %s", text, names(lacking[text])))
-	}
+	u.op.Foresee(ctx, &p.says, forecast, rows)
 	return p, nil
 }
 
@@ -128,24 +123,21 @@ func question(says []fleet.Proposal, store string) string {
 	return fmt.Sprintf("Promote %s to %s?", strings.Join(what, ", "), store)
 }
 
-// show prints what would happen, and when.
-func (u *updating) show(says []fleet.Proposal, how terms) error {
-	if u.at.IsZero() {
-		u.at = contract.At(time.Now())
-	}
+// showPlan prints what would happen if the proposals were promoted at a time, and when.
+func (o *operator) showPlan(says []fleet.Proposal, how terms, at contract.Time) error {
 	page := screen.On(os.Stdout)
 	for _, p := range says {
-		slots := p.Schedule(u.at.Time)
-		if u.json {
+		slots := p.Schedule(at.Time)
+		if o.json {
 			if err := program.PrintJSON(contract.EncodeJSON(map[string]any{"component": p.Component, "channel": p.Channel,
-				"version": p.To, "promoted_at": u.at, "boxes": slots})); err != nil {
+				"version": p.To, "promoted_at": at, "boxes": slots, "effects": p.Effects})); err != nil {
 				return err
 			}
 			continue
 		}
 		propose(page, p, how, time.Now())
 		if p.Spread > 0 {
-			schedule(page, slots, u.at)
+			schedule(page, slots, at)
 		}
 	}
 	return page.Print(os.Stdout)
@@ -167,7 +159,7 @@ type terms struct {
 func (a *access) agree(ctx context.Context, ps []fleet.Proposal, t terms, question string) error {
 	if a.yes {
 		for _, p := range ps {
-			for _, text := range p.Warnings {
+			for _, text := range allWarnings(p) {
 				program.Eprintf("warning: %s\n", text)
 			}
 			if p.Follow() > 0 && len(p.Reaches) == 0 {
@@ -223,16 +215,8 @@ func propose(page *screen.Page, p fleet.Proposal, t terms, now time.Time) {
 	if len(p.Readers) > 0 {
 		page.Item("readers", "%s", boxes(p.Readers, maxReaders))
 	}
-	for _, r := range p.Removes {
-		stops := ""
-		if len(r.Stops) > 0 {
-			stops = ", and stops " + strings.Join(r.Stops, ", ")
-		}
-		page.Item("removes", "%s from %s%s; its data stays", r.Component, count(r.Boxes), stops)
-	}
-	if len(p.Restarts) > 0 && p.Follow() > 0 {
-		page.Item("restarts", "%s", strings.Join(p.Restarts, ", "))
-	}
+	showRemovals(page, p)
+	showUnits(page, p)
 	if p.Data != nil {
 		page.Item("data", "%s", dataOf(p, now))
 	}
@@ -242,7 +226,7 @@ func propose(page *screen.Page, p fleet.Proposal, t terms, now time.Time) {
 	if t.life != nil && *t.life > 0 {
 		page.Item("expires", "after %s, unless you refresh it", screen.Exact(*t.life))
 	}
-	for _, text := range p.Warnings {
+	for _, text := range allWarnings(p) {
 		page.Item("warning", "%s", text)
 	}
 }
@@ -265,11 +249,11 @@ func dataOf(p fleet.Proposal, now time.Time) string {
 }
 
 // count counts boxes, or names the one.
-func count(rows []fleet.Row) string {
-	if len(rows) == 1 {
-		return rows[0].Label
+func count(boxes []contract.Label) string {
+	if len(boxes) == 1 {
+		return string(boxes[0])
 	}
-	return fmt.Sprintf("%d boxes", len(rows))
+	return fmt.Sprintf("%d boxes", len(boxes))
 }
 
 func reaches(p fleet.Proposal) string {
@@ -298,21 +282,29 @@ func nobody(p fleet.Proposal) string {
 }
 
 func begins(p fleet.Proposal, t terms) string {
-	text, windows := "at once", slices.Sorted(maps.Keys(p.Windows))
+	windows := p.Effects.Group(func(e fleet.Effect) []string {
+		if e.Window == "" {
+			return nil
+		}
+		return []string{e.Window}
+	})
+	text := "at once"
 	switch {
-	case t.urgent:
+	case t.urgent && len(windows) == 0:
 		return "at once, whatever their windows"
-	case len(windows) == 1 && len(p.Windows[windows[0]]) == len(p.Reaches) && len(p.Changes) == 0:
-		return "only in the window " + windows[0]
+	case len(windows) == 1 && p.AllOf(windows[0].Boxes) && len(p.Changes) == 0:
+		return "only in the window " + windows[0].Items[0]
 	case p.Spread > 0:
 		text = fmt.Sprintf("one after the other, within %s", screen.Exact(p.Spread))
 	}
 	for _, w := range windows {
-		what := count(p.Windows[w])
-		if len(p.Changes) > 0 { // they know it at once
+		what := count(w.Boxes)
+		if t.urgent { // it is for values
+			what = "installs and removals on " + what
+		} else if len(p.Changes) > 0 { // they know it at once
 			what = "the services of " + what
 		}
-		text += fmt.Sprintf("; %s only in the window %s", what, w)
+		text += fmt.Sprintf("; %s only in the window %s", what, w.Items[0])
 	}
 	return text
 }

@@ -25,6 +25,7 @@ import (
 	"sluice/internal/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/proxy"
 	"sluice/internal/remote"
 	"sluice/internal/screen"
 	"sluice/internal/token"
@@ -73,7 +74,7 @@ func through(c *ffcli.Command, path string) *ffcli.Command {
 		case seat == nil:
 			return local(ctx, operands)
 		case remotely[path] == "":
-			return outcome.Usage("%s has the keys of deployment %q: run 'sluice %s' on that machine, as the console's user",
+			return outcome.Guide("%s has the keys of deployment %q: run 'sluice %s' on that machine, as the console's user",
 				seat.URL, seat.Name, path)
 		}
 		return elsewhere(ctx, seat, path, c.FlagSet, operands)
@@ -299,12 +300,14 @@ func seatAt(address, name string) (fleet.Seat, error) {
 func unjoined(err error, seat fleet.Seat) error {
 	var authority x509.UnknownAuthorityError
 	var refused *remote.Refused
+	var proxied *proxy.Error
 	url, perr := neturl.Parse(seat.URL)
 	switch {
 	case errors.As(err, &authority):
 		return fmt.Errorf("%w. If it is your own authority, give its certificate with -ca FILE", err)
 	case errors.As(err, &refused) && refused.HTTP == http.StatusUnauthorized:
 		return fmt.Errorf("%w. Is %q the name of the deployment there?", err, path.Base(seat.URL))
+	case errors.As(err, &proxied) && proxied.Misconfigured: // no other port would help
 	case perr == nil && url.Port() == "":
 		return fmt.Errorf("%w. Without a proxy, a console has a port: try https://%s:8444%s", err, url.Host, url.Path)
 	}
@@ -337,7 +340,7 @@ func joinConsole(ctx context.Context, address, name, tokenFile, caFile string) e
 	}
 	seat.Token, seat.CA = strings.TrimSpace(string(given)), ca
 	if !token.Form(seat.Token) {
-		return outcome.Usage("this is no token: give the line that 'sluice token NAME' has printed")
+		return outcome.Guide("this is no token: give the line that 'sluice token NAME' has printed")
 	}
 	client, err := remote.NewClient(seat.URL, seat.Token, ca)
 	if err != nil {

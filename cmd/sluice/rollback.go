@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
@@ -13,6 +14,7 @@ import (
 	"sluice/internal/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/reason"
 )
 
 func rollback() *ffcli.Command {
@@ -24,9 +26,11 @@ func rollback() *ffcli.Command {
 	var to contract.Version
 	o.set.Var(name{&to}, "to", "`version` to go back to; default: the last one before that a box has run")
 	o.set.BoolVar(&g.urgent, "now", false, nowHelp)
+	plan := o.set.Bool("plan", false, "only say what would change and restart")
+	program.IgnoreVariable(o.set, "plan")
 	withData := o.set.Bool("with-data", false, "put back the data that the services had then, too")
 	return &ffcli.Command{Name: "rollback", ShortHelp: "go back to an earlier release",
-		ShortUsage: "sluice rollback [COMPONENT [-to VERSION]] [-with-data] [-channel stable] [-now] [-wait]\n" +
+		ShortUsage: "sluice rollback [COMPONENT [-to VERSION]] [-with-data] [-channel stable] [-now] [-plan] [-wait]\n" +
 			"  sluice rollback COMPONENT -halt-after N [-channel stable] [-now]", FlagSet: o.set,
 		LongHelp: "Without COMPONENT it undoes the last update of the channel as a whole: all components that were " +
 			"promoted together.",
@@ -36,7 +40,7 @@ func rollback() *ffcli.Command {
 				return err
 			}
 			if c == "" && (to != "" || g.haltAfter > 0) {
-				return outcome.Usage("-to and -halt-after are for one component: sluice rollback COMPONENT")
+				return outcome.Guide("-to and -halt-after are for one component: sluice rollback COMPONENT")
 			}
 			if to != "" && g.haltAfter > 0 {
 				return outcome.Usage("-to goes back now, and -halt-after only if boxes fail: give one of them")
@@ -44,6 +48,9 @@ func rollback() *ffcli.Command {
 			if *withData && g.haltAfter > 0 {
 				return outcome.Usage("-halt-after goes back only if boxes fail, and leaves their data alone: give it without " +
 					"-with-data")
+			}
+			if *plan && g.haltAfter > 0 {
+				return outcome.Usage("-halt-after goes back only if boxes fail, and -plan not at all: give one of them")
 			}
 			op, err := o.open(ctx)
 			if err != nil {
@@ -54,7 +61,7 @@ func rollback() *ffcli.Command {
 				if err != nil {
 					return err
 				}
-				return o.back(ctx, op, all, fleet.Return{Urgent: g.urgent, WithData: *withData}, g)
+				return o.back(ctx, op, all, fleet.Return{Urgent: g.urgent, WithData: *withData}, g, *plan)
 			}
 			p, err := op.Look(ctx, contract.Target{Component: c, Channel: o.channel})
 			if err != nil {
@@ -63,12 +70,14 @@ func rollback() *ffcli.Command {
 			if g.haltAfter > 0 {
 				return g.resume(ctx, o, op, p)
 			}
-			return o.back(ctx, op, []fleet.Shown{p}, fleet.Return{To: to, Urgent: g.urgent, WithData: *withData}, g)
+			return o.back(ctx, op, []fleet.Shown{p}, fleet.Return{To: to, Urgent: g.urgent, WithData: *withData}, g, *plan)
 		}}
 }
 
 // back rolls pointers back, once the person at the terminal has agreed: to a version, or to what boxes have run.
-func (o *operator) back(ctx context.Context, op *fleet.Operator, all []fleet.Shown, how fleet.Return, g *guard) error {
+// With planOnly it shows what that would do.
+func (o *operator) back(ctx context.Context, op *fleet.Operator, all []fleet.Shown, how fleet.Return, g *guard,
+	planOnly bool) error {
 	rows, err := op.Status(ctx)
 	if err != nil { // the one before, then
 		program.Eprintf("warning: can't tell what the boxes run: %s\n", err.Error())
@@ -86,7 +95,7 @@ func (o *operator) back(ctx context.Context, op *fleet.Operator, all []fleet.Sho
 			program.Eprintf("warning: %s\n", err.Error())
 			continue
 		}
-		proposal, err := op.ProposeBack(ctx, p, r, rows)
+		proposal, err := op.ProposeBack(ctx, p, r, rows, o.yes && !planOnly)
 		if err != nil {
 			return err
 		}
@@ -106,10 +115,13 @@ func (o *operator) back(ctx context.Context, op *fleet.Operator, all []fleet.Sho
 		steps = append(steps, step)
 	}
 	if len(steps) == 0 {
-		return outcome.Refuse(outcome.NoArtifact, "there is nothing to go back to")
+		return outcome.Refuse(reason.NoArtifact, "there is nothing to go back to")
 	}
 	if how.WithData && !slices.ContainsFunc(says, func(p fleet.Proposal) bool { return p.Data != nil }) {
 		return outcome.Usage("there is no data to put back: no manifest here has \"data\". Roll back without -with-data")
+	}
+	if planOnly {
+		return o.showPlan(says, terms{urgent: how.Urgent}, contract.At(time.Now()))
 	}
 	if err := o.agree(ctx, says, terms{urgent: how.Urgent}, fmt.Sprintf("Roll %s on channel %s of %s?",
 		strings.Join(steps, ", "), o.channel, op.Store)); err != nil {

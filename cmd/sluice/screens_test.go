@@ -17,6 +17,7 @@ import (
 	"sluice/internal/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/reason"
 	"sluice/internal/screen"
 )
 
@@ -30,8 +31,8 @@ func shop(n int, component, version string) fleet.Row {
 }
 
 // in puts a row into another state.
-func in(r fleet.Row, state fleet.State, running, reason string) fleet.Row {
-	r.State, r.Running, r.Reason = state, running, reason
+func in(r fleet.Row, state fleet.State, running string, why reason.Text) fleet.Row {
+	r.State, r.Running, r.Reason = state, running, why
 	return r
 }
 
@@ -189,7 +190,8 @@ var screens = map[string]func(p *screen.Page){
 	"question-set": func(p *screen.Page) {
 		says := proposal()
 		says.Changes = []string{"hello.PORT: 8080 → 8081", "All of them then follow hello=stable."}
-		says.Warnings, says.Restarts = nil, says.Restarts[:1]
+		says.Warnings = nil
+		says.Effects = effects(says.Reaches, fleet.Effect{To: "1.4.1", Restarts: []string{"hello.service"}})
 		says.Readers = []contract.Label{"shop-0001", "shop-0002", "shop-0003", "shop-0004", "till-0001", "till-0002"}
 		propose(p, says, terms{}, moment)
 	},
@@ -203,16 +205,30 @@ var screens = map[string]func(p *screen.Page){
 	"question-remove": func(p *screen.Page) {
 		says := proposal()
 		says.Changes = []string{"hello: stable → none", "All of them then follow nothing but Sluice."}
-		says.Warnings, says.Restarts, says.Held, says.Silent, says.Old = nil, nil, nil, nil, nil
-		says.Removes = []fleet.Removal{{Component: "hello", Boxes: says.Reaches, Stops: []string{"hello.service"}}}
-		says.Windows = map[string][]fleet.Row{"Sun 02:00 3h": says.Reaches}
+		says.Warnings, says.Held, says.Silent, says.Old = nil, nil, nil, nil
+		says.Effects = effects(says.Reaches, fleet.Effect{Stops: []string{"hello.service"}, Window: "Sun 02:00 3h"})
 		propose(p, says, terms{}, moment)
 	},
 	"question-window": func(p *screen.Page) {
 		says := proposal()
-		says.Windows = map[string][]fleet.Row{"Sun 02:00 3h": says.Reaches}
+		for _, boxes := range []int{len(says.Reaches), 2} {
+			for i := range says.Effects {
+				says.Effects[i].Window = map[bool]string{true: "Sun 02:00 3h"}[i < boxes]
+			}
+			propose(p, says, terms{}, moment)
+		}
+	},
+	"question-mixed": func(p *screen.Page) {
+		says := proposal()
+		says.Effects = effects(says.Reaches, fleet.Effect{To: says.To, Reloads: []string{"hello.service"},
+			Unread: []string{"etc/conf.d/new.conf"}})
+		says.Effects[1].Restarts = []string{"hello-worker.service"}
+		says.Effects[2].Starts = []string{"hello-worker.service"}
+		says.Effects[3].Waits = []fleet.Obstacle{{Code: reason.Needs, Detail: "hello 1.5.0 needs db 16.3, which this box " +
+			"does not run"}}
+		says.Effects[4].Unsure = []string{"what hello 0.9 consists of is not known here, so less may restart"}
 		propose(p, says, terms{}, moment)
-		says.Windows["Sun 02:00 3h"] = says.Reaches[:2]
+		says.Effects = effects(says.Reaches, fleet.Effect{To: says.To})
 		propose(p, says, terms{}, moment)
 	},
 	"wait-begin": rolling(2*time.Second, func(n int, r fleet.Row) fleet.Row {
@@ -249,7 +265,7 @@ var screens = map[string]func(p *screen.Page){
 	},
 	"box": func(p *screen.Page) {
 		ended := func(version contract.Version, how outcome.Outcome, why string) *contract.Result {
-			return &contract.Result{Tuple: contract.Tuple{Version: version}, Outcome: how, Reason: why,
+			return &contract.Result{Tuple: contract.Tuple{Version: version}, Outcome: how, Reason: reason.Text(why),
 				At: contract.At(moment.Add(-3 * time.Hour))}
 		}
 		showBox(p, enroll.BoxView{Store: "https://door.example.com:8443", Contact: &contract.Contact{At: contract.At(moment)},
@@ -262,7 +278,7 @@ var screens = map[string]func(p *screen.Page){
 
 func proposal() fleet.Proposal {
 	p := fleet.Proposal{Target: contract.Target{Component: "hello", Channel: "stable"}, From: "1.4.1", To: "1.5.0",
-		Restarts: []string{"hello.service", "hello-worker.service"}, Spread: fleet.Spread(9),
+		Spread:   fleet.Spread(9),
 		Warnings: []string{"hello 1.5.0 was never on channel canary"}}
 	for n := range 9 {
 		p.Reaches = append(p.Reaches, shop(n+1, "hello", "1.4.1"))
@@ -272,7 +288,18 @@ func proposal() fleet.Proposal {
 	silent.AgeS = 3 * 24 * 3600
 	p.Silent = []fleet.Row{silent}
 	p.Old = []fleet.Row{shop(12, "hello", "1.2.0")}
+	p.Effects = effects(p.Reaches, fleet.Effect{To: p.To, Restarts: []string{"hello.service", "hello-worker.service"}})
 	return p
+}
+
+// effects returns the same effect for each box.
+func effects(boxes []fleet.Row, e fleet.Effect) (all fleet.Effects) {
+	for _, r := range boxes {
+		e.Label = contract.Label(r.Label)
+		e.Component = contract.Component(r.Component)
+		all = append(all, e)
+	}
+	return all
 }
 
 // What people see is kept in testdata, for windows of 80 and 160 columns, with and without colour. Look at

@@ -38,12 +38,15 @@ func setVerb() *ffcli.Command {
 	s.set.Var(name{&s.box}, "box", "`name` of the one box that this is for")
 	s.set.BoolVar(&s.secret, "secret", false, "read a secret from standard input; the operand is COMPONENT.NAME alone")
 	s.set.BoolVar(&s.again, "again", false, "encrypt the secrets anew, for the boxes that are accepted now")
+	s.set.BoolVar(&s.urgent, "now", false, "values and secrets don't wait for a box's window (SLUICE_WINDOW), "+
+		"nor do those that wait already; a box that is held still does nothing")
+	program.IgnoreVariable(s.set, "now")
 	s.set.BoolVar(&s.begins, "new", false, "begin a new kind of boxes: nothing is promoted on this channel yet")
 	s.set.BoolVar(&s.replace, "replace", false,
 		"begin the setup anew, if somebody has removed or damaged it: name all that boxes run")
 	return &ffcli.Command{Name: "set", ShortHelp: "say what boxes run, and with which values",
 		ShortUsage: "sluice set [hello=stable] [hello.PORT=8081] [SLUICE_RATE=100000] [-channel stable] [-box NAME]\n" +
-			"  sluice set hello.PASSWORD -secret [-channel stable] [-box NAME]",
+			"  sluice set hello.PASSWORD -secret [-channel stable] [-box NAME] [-now]",
 		FlagSet: s.set,
 		LongHelp: "COMPONENT=CHANNEL lets boxes follow a component, and COMPONENT= takes it away. COMPONENT.NAME=VALUE is\n" +
 			"a value of it, and SLUICE_KEY=VALUE a key of box.conf. An empty value takes a line away. Without\n" +
@@ -85,6 +88,9 @@ func (s *setting) run(ctx context.Context, lines []string) error {
 			"there was something, somebody has removed it from %s: find out who, and use -replace", s.channel, s.op.Store)
 	}
 	if !s.signs {
+		if s.urgent {
+			tell("warning: -now alone changes nothing. For values that wait, give one of them again with it")
+		}
 		return s.print(ctx, before)
 	}
 	var fresh fleet.Secrets
@@ -97,13 +103,25 @@ func (s *setting) run(ctx context.Context, lines []string) error {
 	if err != nil {
 		return err
 	}
+	warnOfDuplicates(lines)
 	changes := fleet.Differences(before, after)
+	s.rolls = fleet.Rolls(before, after)
+	if len(changes) == 0 && len(lines) > 0 && !shown.PromotedAt.IsZero() {
+		s.repeats = true
+		s.rolls = fleet.PartsOf(lines)
+	}
 	if s.again && len(after.Secrets()) > 0 {
 		changes = append(changes, "the secrets are encrypted anew, for the boxes that are accepted now")
 	}
+	if s.urgent && len(changes) == 0 && !shown.Payload.Urgent {
+		changes = append(changes, "the setup stays the same, but values that wait for a window take effect now")
+	}
 	if len(changes) == 0 && !shown.PromotedAt.IsZero() {
 		program.Printf("Nothing changes: this is promoted on channel %s already.\n", s.channel)
-		return nil
+		if s.plan || !s.follows() {
+			return nil
+		}
+		return s.followAgain(ctx, s.operator, s.op, shown)
 	}
 	if err := errors.Join(s.op.CheckValues(ctx, before, after), s.op.Floors(ctx, before, after)); err != nil {
 		return err
@@ -122,15 +140,26 @@ func (s *setting) run(ctx context.Context, lines []string) error {
 		return err
 	}
 	changes = append(changes, "All of them then follow "+follow(after)+".")
-	s.rolls = fleet.Rolls(before, after)
 	return s.promote(ctx, []fleet.Plan{plan}, func() error { return nil },
 		&setupChange{shown, before, after, changes, readers}, func() ([]fleet.Row, error) { return s.op.Status(ctx) })
+}
+
+// warnOfDuplicates tells of keys that the lines give more than one value.
+func warnOfDuplicates(lines []string) {
+	values := map[string]string{}
+	for _, line := range lines {
+		key, value, _ := strings.Cut(line, "=")
+		if earlier, there := values[key]; there && earlier != value {
+			program.Eprintf("warning: %s is given more than once, and the last one counts\n", key)
+		}
+		values[key] = value
+	}
 }
 
 // readSecret reads the secret that the one operand names, and returns the line that stands for it.
 func readSecret(ctx context.Context, operands []string) (lines []string, _ fleet.Secrets, _ error) {
 	if len(operands) != 1 || strings.Contains(operands[0], "=") {
-		return nil, nil, outcome.Usage("give the name of one secret, and not the secret: sluice set hello.PASSWORD -secret")
+		return nil, nil, outcome.Guide("give the name of one secret, and not the secret: sluice set hello.PASSWORD -secret")
 	}
 	text, err := typed(ctx, operands[0], contract.MaxSecret)
 	if err != nil {

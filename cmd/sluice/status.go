@@ -1,12 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
@@ -36,14 +34,15 @@ func status() *ffcli.Command {
 	s.set.BoolVar(&s.check, "check", false, "exit 1 if a box needs attention, or a document expires soon")
 	s.set.BoolVar(&s.watch, "watch", false, "look again every two seconds, until you stop it")
 	s.set.StringVar(&s.html, "html", "", "write a page for browsers into this `folder` or store")
-	s.notifier = newNotifier(s.set)
+	s.monitor = newMonitor(s.set)
 	formerChannelFlag(s.set, &s.channel)
 	return &ffcli.Command{Name: "status", ShortHelp: "show which boxes need you, and what the others run",
 		ShortUsage: "sluice status [WORD...] [-all] [-watch | -check | -json]\n" +
 			"  sluice status [-watch] -html FOLDER\n" +
-			"  sluice status [-watch] -notify URL | -exec COMMAND", FlagSet: s.set,
-		LongHelp: "Words show only some boxes: those of a component, a channel, a version, a state, a reason, or with a\n" +
-			"part of their name. 'sluice status hello 1.5.0' shows who runs that.",
+			"  sluice status [-watch] -notify URL | -exec COMMAND\n" +
+			"  sluice status [-watch] -fleet-metrics FILE", FlagSet: s.set,
+		LongHelp: "Words show only some boxes: those of a component, a channel, a version, a state, a reason, a platform,\n" +
+			"or with a part of their name. 'sluice status hello 1.5.0' shows who runs that.",
 		Exec: s.run}
 }
 
@@ -54,7 +53,7 @@ type looking struct {
 	json, all, check, watch bool
 	html, channel           string
 	now                     func() time.Time
-	notifier                *notifier
+	monitor                 *monitor
 }
 
 // seen is what there is to see.
@@ -87,12 +86,15 @@ func (s *looking) look(ctx context.Context, op *fleet.Operator) (seen, error) {
 
 func (s *looking) run(ctx context.Context, words []string) error {
 	s.words = words
-	if s.notifier.wanted() {
-		if len(words) > 0 || s.channel != "" || s.html != "" || s.json || s.check {
+	if m := s.monitor; m.notifies() || m.metrics != "" {
+		switch {
+		case len(words) == 0 && s.channel == "" && s.html == "" && !s.json && !s.check:
+			return m.run(ctx, s.surveyor(), s.watch)
+		case m.notifies():
 			return outcome.Usage("-notify and -exec tell of all boxes, and print no table: leave out words, -html, -json and " +
 				"-check")
 		}
-		return s.notifier.run(ctx, s.read, s.watch)
+		return outcome.Usage("-fleet-metrics counts all boxes, and prints no table: leave out words, -html, -json and -check")
 	}
 	if s.watch && s.check {
 		return outcome.Usage("-watch never ends, so it has no exit status to check: leave out -watch or -check")
@@ -134,7 +136,7 @@ func (s *looking) printOnce(ctx context.Context, op *fleet.Operator) error {
 	}
 	need := 0
 	for _, r := range now.rows {
-		if r.StandsOut() {
+		if r.NeedsPerson() {
 			need++
 		}
 	}
@@ -185,81 +187,4 @@ func (s *looking) follow(ctx context.Context, op *fleet.Operator) error {
 			}
 		})
 	})
-}
-
-func why() *ffcli.Command {
-	a := newAccess("why")
-	set := a.set
-	set.Var(&a.keys, "key", "`file` of your signing key, which can read the logs")
-	asJSON := set.Bool("json", false, "print JSON")
-	return &ffcli.Command{Name: "why", ShortHelp: "explain one box: its state, the reason, and what to do",
-		ShortUsage: "sluice why LABEL|FLEET/LABEL", FlagSet: set,
-		Exec: program.Operand("give one box: sluice why LABEL", func(ctx context.Context, name string) error {
-			op, err := a.read(ctx)
-			if err != nil {
-				return err
-			}
-			rows, err := op.StatusOf(ctx, name)
-			if err != nil {
-				return err
-			}
-			logs := ""
-			if slices.ContainsFunc(rows, func(r fleet.Row) bool {
-				return r.State != fleet.Current || r.Reason != "" // say, it does not work with new values
-			}) {
-				var noKey error
-				op.Keys, noKey = privateKeys(a.keys)
-				if logs, err = op.Logs(ctx, contract.Label(rows[0].Label)); err != nil { // there is something to decrypt
-					program.Eprintf("its logs can't be read: %s\n", cmp.Or(noKey, err).Error())
-				}
-			}
-			if *asJSON {
-				out := []map[string]any{}
-				for _, r := range rows {
-					out = append(out, map[string]any{"row": r, "code": r.Code(), "means": r.Why().Means, "do": r.Why().Do,
-						"logs": logs})
-				}
-				return program.PrintJSON(contract.EncodeJSON(out))
-			}
-			p := screen.On(os.Stdout)
-			explain(p, rows, fleet.Story(rows), time.Now())
-			if logs != "" {
-				p.Line(screen.Plain, "What the service that failed last logged:")
-				p.Text(strings.TrimSpace(logs))
-			}
-			return p.Print(os.Stdout)
-		})}
-}
-
-// maxStory is how many promotes `sluice why` shows. `sluice history -box` shows all that a box tells.
-const maxStory = 6
-
-// explain shows what is to know of one box.
-func explain(p *screen.Page, rows []fleet.Row, story []fleet.BoxChange, now time.Time) {
-	p.Heading(boxName(rows[0]))
-	p.Line(screen.Plain, "%s was last seen %s.", boxName(rows[0]), rows[0].Seen(now))
-	var well []string
-	for _, r := range fleet.ByMatter(rows) {
-		if r.State == fleet.Current && r.Reason == "" {
-			well = append(well, r.Component+" "+r.Running)
-			continue
-		}
-		p.Line(screen.Plain, "")
-		p.Line(screen.Strong, "%s", strings.Join(slices.DeleteFunc([]string{r.Component, versions(r.Running, r.Target),
-			string(r.State)}, func(s string) bool { return s == "" }), "  "))
-		p.Line(screen.Plain, "  %s: %s", r.Code(), r.Why().Means)
-		if text := strings.TrimPrefix(r.Reason, r.Code()+": "); text != r.Code() && text != "" {
-			p.Item("reason", "%s", text)
-		}
-		p.Item("to do", "%s", r.Why().Do)
-	}
-	if len(well) > 0 {
-		p.Line(screen.Plain, "")
-		p.Line(screen.Plain, "Current, with nothing to do: %s", strings.Join(well, ", "))
-	}
-	if len(story) > 0 {
-		p.Line(screen.Plain, "")
-		p.Heading("What it did last")
-		timeline(p, endingsTable(story[max(0, len(story)-maxStory):], now))
-	}
 }

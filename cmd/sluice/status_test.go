@@ -49,8 +49,8 @@ func TestAWatchCanBeStoppedDuringALook(t *testing.T) {
 	for name, watch := range map[string]func(*looking, context.Context, *fleet.Operator) error{
 		"the table": (*looking).follow, "-html": (*looking).publish,
 		"-notify": func(_ *looking, ctx context.Context, op *fleet.Operator) error {
-			open := func(context.Context) (*fleet.Operator, error) { return op, nil }
-			return (&notifier{command: "false"}).run(ctx, open, true)
+			survey := func(ctx context.Context) (fleet.Survey, error) { return op.Survey(ctx), nil }
+			return (&monitor{command: "false"}).run(ctx, survey, true)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -27,10 +27,7 @@ func succeed(ctx context.Context, op *fleet.Operator) error {
 	if !newer {
 		return nil
 	}
-	path, err := os.Executable()
-	if err == nil {
-		path, err = filepath.EvalSymlinks(path)
-	}
+	path, err := executable()
 	if err != nil || strings.HasPrefix(path, string(layout.Opt)+"/") { // a box replaces its own
 		return nil
 	}

@@ -15,8 +15,9 @@ import (
 )
 
 // tones are the colours of rows.
-var tones = map[fleet.Matter]screen.Tone{fleet.Needy: screen.Bad, fleet.Moving: screen.Busy, fleet.Coming: screen.Busy,
-	fleet.Well: screen.Good}
+var tones = map[fleet.Health]screen.Tone{fleet.NeedsPerson: screen.Bad, fleet.Updating: screen.Busy,
+	fleet.Pending: screen.Busy,
+	fleet.Healthy: screen.Good}
 
 // download is the column for what a box has downloaded for a promote.
 var download = screen.Column{Title: "DOWNLOAD"}
@@ -29,27 +30,34 @@ func downloaded(bytes int64) string {
 	return humanize.IBytes(uint64(bytes))
 }
 
-// boxTable shows what boxes run. Each group of rows is one row, if there are too many to name them.
-func boxTable(groups [][]fleet.Row, now time.Time) screen.Table {
+// boxTable shows what boxes run. Each group of rows is one row, if there are too many to name them. The platform
+// is shown if the boxes of all differ in it: those in the table may be only the ones that have trouble.
+func boxTable(groups [][]fleet.Row, all []fleet.Row, now time.Time) screen.Table {
 	t := screen.Table{Most: noteLines, Columns: []screen.Column{{Title: "BOX", Gives: true},
 		{Title: "COMPONENT", Gives: true}, {Title: "CHANNEL", Gives: true}, {Title: "VERSION", Gives: true},
-		{Title: "STATE", Toned: true}, {Title: "SEEN"}, download}}
+		{Title: "STATE", Toned: true}, {Title: "SEEN"}, download, {Title: "PLATFORM"}}}
+	mixed := countPlatforms(all) > 1
 	channels := map[string]bool{}
 	for _, rows := range groups {
 		together := len(rows) > maxNamed
 		for _, r := range rows {
 			channels[r.Channel] = true
-			row := screen.Row{Tone: tones[r.Matter()], Cells: []string{boxName(r), r.Component, r.Channel,
-				versions(r.Running, r.Target), string(r.State), r.Seen(now), downloaded(r.Downloaded)},
+			row := screen.Row{Tone: tones[r.Verdict().Health], Cells: []string{boxName(r), r.Component, r.Channel,
+				versions(r.Running, r.Target), string(r.State), r.Seen(now), downloaded(r.Downloaded), ""},
 				Link: screen.Ask("why", r.Label)}
 			if note := r.Note(); note != "" {
 				row.Notes = []string{note}
+			}
+			if mixed && together && countPlatforms(rows) > 1 {
+				row.Cells[7] = "several"
+			} else if mixed {
+				row.Cells[7] = r.Platform
 			}
 			if together {
 				row.Cells[6] = ""
 				row.Cells[0], row.Cells[5], row.Notes = fmt.Sprint(len(rows), " boxes"), "", append(row.Notes, names(rows))
 				row.Link = screen.Ask("status", slices.DeleteFunc([]string{r.Component, r.Channel, r.Running, string(r.State),
-					r.Code()}, func(word string) bool { return word == "" })...)
+					string(r.Code())}, func(word string) bool { return word == "" })...)
 			}
 			if t.Rows = append(t.Rows, row); together {
 				break
@@ -62,6 +70,16 @@ func boxTable(groups [][]fleet.Row, now time.Time) screen.Table {
 		}
 	}
 	return t
+}
+
+// countPlatforms returns how many platforms some boxes report.
+func countPlatforms(rows []fleet.Row) int {
+	found := map[string]bool{}
+	for i := range rows {
+		found[rows[i].Platform] = true
+	}
+	delete(found, "") // of a box without a heartbeat that can be read
+	return len(found)
 }
 
 // rollTable shows how far releases have come that roll.

@@ -110,7 +110,7 @@ func unless(show func(context.Context) error, do func(context.Context, []string)
 	}
 }
 
-// people shows who may use the console, and who let him in.
+// people shows who may use the console, and who granted that.
 func (a *access) people(ctx context.Context) error {
 	h, err := a.home(ctx)
 	if err != nil {

@@ -395,7 +395,7 @@ func trustSign() *ffcli.Command {
 		})}
 }
 
-const whichDraft = "give one file: the one that add, remove or threshold wrote"
+const whichDraft = "give one file: the one that add, remove or threshold wrote. See 'sluice help trust'"
 
 func trustPublish() *ffcli.Command {
 	a := newSigning("trust publish")

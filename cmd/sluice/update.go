@@ -18,6 +18,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/reason"
 	"sluice/internal/screen"
 )
 
@@ -74,7 +75,7 @@ func update() *ffcli.Command {
 func (u *updating) rollFlags() {
 	u.set.DurationVar(&u.spread, "spread", 0, "boxes begin one after the other, within this time; 0s: all at once; "+
 		"default: 30s for each box after the first, at most 5m")
-	u.set.BoolVar(&u.plan, "plan", false, "only say what would change, and which box would begin when")
+	u.set.BoolVar(&u.plan, "plan", false, "only say what would change and restart, and which box would begin when")
 	u.set.Var(name{&u.at}, "at", "promote with this `time`, which -plan printed")
 	u.guard.flags(u.set, 0, "follow the boxes, and roll back once `N` accepted ones have failed")
 }
@@ -88,7 +89,7 @@ func (u *updating) run(ctx context.Context, args []string) error {
 		return outcome.Usage("-version is for a vendor's release, and -file has its own version: give one of them")
 	}
 	if u.from != "" && (want == "" || len(u.files)+len(u.platforms) > 0 || u.version != "") {
-		return outcome.Usage("-from takes what a channel has of one component: sluice update COMPONENT -from %s", u.from)
+		return outcome.Guide("-from takes what a channel has of one component: sluice update COMPONENT -from %s", u.from)
 	}
 	if u.minAge.Duration != nil && u.from == "" {
 		return outcome.Usage("-min-age is for what another channel has: add -from CHANNEL")
@@ -102,7 +103,7 @@ func (u *updating) run(ctx context.Context, args []string) error {
 		_, _ = u.home(ctx) // its settings may name a vendor's releases. That there is no home is the lesser mistake
 	}
 	if nothing() && want == layout.Pipeline && !ownVersion {
-		return outcome.Usage("this command came with Sluice %s, and not %s: give -file BUNDLE or -releases URL, or go back "+
+		return outcome.Guide("this command came with Sluice %s, and not %s: give -file BUNDLE or -releases URL, or go back "+
 			"with 'sluice rollback sluice'", program.Version, u.version)
 	}
 	if nothing() && want == layout.Pipeline {
@@ -149,13 +150,16 @@ func (u *updating) promote(ctx context.Context, plans []fleet.Plan, done func() 
 		ps, says = append(ps, p), append(says, p.says)
 	}
 	how := terms{u.urgent, u.life.Duration}
-	if u.plan {
-		return u.show(says, how)
-	}
-	if u.wait || u.haltAfter > 0 {
+	if u.follows() {
 		if err := cmp.Or(unknown, u.somebody(says)); err != nil {
 			return err
 		}
+	}
+	if u.plan {
+		if u.at.IsZero() {
+			u.at = contract.At(time.Now())
+		}
+		return u.showPlan(says, how, u.at)
 	}
 	if err := u.agree(ctx, says, how, question(says, u.op.Store.String())); err != nil {
 		return err
@@ -194,7 +198,7 @@ func (u *updating) promote(ctx context.Context, plans []fleet.Plan, done func() 
 			break
 		}
 	}
-	if len(promoted) > 0 && (u.wait || u.haltAfter > 0) { // only now: one component may need another one
+	if len(promoted) > 0 && u.follows() { // only now: one component may need another one
 		ends = append(ends, u.follow(ctx, u.operator, u.op, promoted))
 	}
 	if len(promoted) == len(plans) {
@@ -231,12 +235,8 @@ func (u *updating) plans(ctx context.Context, want contract.Component) (plans []
 		return []fleet.Plan{p}, done, err
 	}
 	if u.from != "" {
-		p, wait, err := u.op.From(ctx, u.from, contract.Target{Component: want, Channel: u.channel}, u.minAge.Duration)
-		if wait != "" {
-			program.Printf("%s\n", wait)
-			return nil, done, nil
-		}
-		return []fleet.Plan{p}, done, err
+		plans, err := u.fromChannel(ctx, contract.Target{Component: want, Channel: u.channel})
+		return plans, done, err
 	}
 	r, err := fleet.OpenReleases(u.releases, u.vendor)
 	if err != nil {
@@ -257,7 +257,7 @@ func (u *updating) plans(ctx context.Context, want contract.Component) (plans []
 		components = []contract.Component{want}
 	}
 	if len(components) == 0 {
-		return nil, done, outcome.Refuse(outcome.NoArtifact, "release %s has no bundles: ask its vendor", sums.Tag)
+		return nil, done, outcome.Refuse(reason.NoArtifact, "release %s has no bundles: ask its vendor", sums.Tag)
 	}
 	for _, c := range components {
 		platforms, err := u.needed(ctx, sums, c)
@@ -289,6 +289,23 @@ func (u *updating) plans(ctx context.Context, want contract.Component) (plans []
 	return plans, func() error { return r.Forget(sums) }, nil
 }
 
+// fromChannel finds what -from promotes. If that is promoted already, it follows the boxes as the first run did.
+func (u *updating) fromChannel(ctx context.Context, t contract.Target) ([]fleet.Plan, error) {
+	p, wait, err := u.op.From(ctx, u.from, t, u.minAge.Duration)
+	if wait == "" {
+		return []fleet.Plan{p}, err
+	}
+	program.Printf("%s\n", wait)
+	if u.plan || !u.follows() {
+		return nil, nil
+	}
+	shown, errs := u.op.Looks(ctx, t, contract.Target{Component: t.Component, Channel: u.from})
+	if err := cmp.Or(errs...); err != nil || shown[0].Payload.Current.Version != shown[1].Payload.Current.Version {
+		return nil, err
+	}
+	return nil, u.followAgain(ctx, u.operator, u.op, shown[0])
+}
+
 // settled reports whether nobody needs to promote a release, and says why: a timer may run this every night.
 func (u *updating) settled(ctx context.Context, sums fleet.Sums, c contract.Component,
 	platforms []contract.Platform) (bool, error) {
@@ -317,7 +334,7 @@ func (u *updating) needed(ctx context.Context, sums fleet.Sums, c contract.Compo
 		platforms = sums.Bundles()[c]
 	}
 	if err == nil && len(platforms) == 0 {
-		err = outcome.Refuse(outcome.NoArtifact, "release %s has no bundle of %s", sums.Tag, c)
+		err = outcome.Refuse(reason.NoArtifact, "release %s has no bundle of %s", sums.Tag, c)
 	}
 	return platforms, err
 }
@@ -329,7 +346,7 @@ func (u *updating) local(want contract.Component) (fleet.Plan, error) {
 		return p, err
 	}
 	if p.Component == layout.Box {
-		return p, outcome.Usage("component box is what boxes run: change it with 'sluice set'")
+		return p, outcome.Guide("component box is what boxes run: change it with 'sluice set'")
 	}
 	if want != "" && want != p.Component {
 		return p, outcome.Usage("the bundle is for component %s, not for %s", p.Component, want)

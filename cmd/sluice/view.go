@@ -17,8 +17,8 @@ const (
 // show shows what needs a person, what moves, and the rest: by box if they are few, else by channel. Whoever sits at a
 // terminal sees its end, and whoever has a browser the top of the page.
 func (s *looking) show(p *screen.Page, now seen) {
-	all, rows, n := s.all || len(s.words) > 0, fleet.ByMatter(now.rows), 0
-	for n < len(rows) && rows[n].Matter() == fleet.Needy {
+	all, rows, n := s.all || len(s.words) > 0, fleet.ByHealth(now.rows), 0
+	for n < len(rows) && rows[n].Verdict().Health == fleet.NeedsPerson {
 		n++
 	}
 	need, rest := rows[:n], rows[n:]
@@ -41,7 +41,7 @@ func (s *looking) terminal(p *screen.Page, now seen, troubles [][]fleet.Row, res
 	if all || len(rest) <= few {
 		boxes = append(boxes, apart(rest)...)
 	}
-	s.section(p, "", boxTable(boxes, s.now()))
+	s.section(p, "", boxTable(boxes, now.rows, s.now()))
 	if !all {
 		s.section(p, "", rollTable(now.streams))
 	}
@@ -64,7 +64,7 @@ func (s *looking) browser(p *screen.Page, now seen, troubles [][]fleet.Row, rest
 	if all {
 		troubles = append(troubles, apart(rest)...)
 	}
-	s.section(p, "", boxTable(troubles[:min(len(troubles), most)], s.now()))
+	s.section(p, "", boxTable(troubles[:min(len(troubles), most)], now.rows, s.now()))
 	if more := len(troubles) - most; more > 0 {
 		p.Line(screen.Plain, "And %d more. Add a word to see fewer.", more)
 	}
@@ -72,7 +72,7 @@ func (s *looking) browser(p *screen.Page, now seen, troubles [][]fleet.Row, rest
 		s.section(p, "Rolling", rollTable(now.streams))
 		s.section(p, "Releases", streamTable(now.streams, s.now(), now.past, true))
 		if len(rest) <= few {
-			s.section(p, "Boxes", boxTable(apart(rest), s.now()))
+			s.section(p, "Boxes", boxTable(apart(rest), now.rows, s.now()))
 		} else {
 			p.Lead("status?all=true", "All boxes")
 		}

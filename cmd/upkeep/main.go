@@ -2,8 +2,11 @@
 // services run. systemd runs it all the time.
 //
 // It reads root's records, the sets, and what everybody may ask the service manager. It writes
-// nothing but markers, for `apply -repair`. Whoever takes it over can have root look, and nothing
-// else.
+// nothing but markers, for `apply -repair`, and its check of the pipeline, for fetch. Whoever takes
+// it over can have root look, and can raise or hide an alarm about the pipeline.
+//
+// With -probes it is the prober, in a unit and as a user of its own: it asks the probes of the good
+// builds on loopback, and writes nothing but its reports in /run. It raises no marker.
 package main
 
 import (
@@ -14,6 +17,7 @@ import (
 
 	"sluice/internal/layout"
 	"sluice/internal/program"
+	"sluice/internal/selfcheck"
 	"sluice/internal/systemd"
 	"sluice/internal/upkeep"
 )
@@ -25,12 +29,17 @@ func main() {
 
 func command() *ffcli.Command {
 	set, common := program.Flags("upkeep")
+	probes := set.Bool("probes", false, "ask the probes of the good builds instead, and report in /run/sluice-probe")
 	return &ffcli.Command{Name: "upkeep", ShortHelp: "watch whether the box is as the good builds made it",
-		ShortUsage: "upkeep [-root DIR]", FlagSet: set,
+		ShortUsage: "upkeep [-probes] [-root DIR]", FlagSet: set,
 		LongHelp: "Reads /opt/sluice, and asks the service manager. Raises a marker in /run/sluice-upkeep when something\n" +
 			"is missing, dead or changed: then `apply -repair` looks itself, and puts it back.",
 		Exec: program.Alone(func(ctx context.Context) error {
-			if err := common.RunBy(layout.UserUpkeep); err != nil {
+			user := layout.UserUpkeep
+			if *probes {
+				user = layout.UserProbe
+			}
+			if err := common.RunBy(user); err != nil {
 				return err
 			}
 			manager := systemd.Of(common.Root())
@@ -38,6 +47,14 @@ func command() *ffcli.Command {
 				live.Bus = true
 			}
 			defer manager.Close()
+			if *probes {
+				p := &upkeep.Prober{Root: common.Root(), Manager: manager, Log: program.Log, Ready: program.Ready,
+					Beat: program.Beat}
+				return p.Watch(ctx)
+			}
+			if manager.Live() && program.Started() {
+				go selfcheck.Watch(ctx, common.Root(), manager, program.Log)
+			}
 			program.Ready()
 			k := &upkeep.Keeper{Root: common.Root(), Manager: manager, Log: program.Log, Beat: program.Beat}
 			return k.Watch(ctx)

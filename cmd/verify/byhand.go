@@ -11,6 +11,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/reason"
 	"sluice/internal/verify"
 )
 
@@ -20,14 +21,15 @@ func pointer() *ffcli.Command {
 	set, common := program.Flags("verify pointer")
 	return &ffcli.Command{Name: "pointer", ShortHelp: "check a pointer against this box's trust and channel",
 		ShortUsage: "verify pointer -component NAME FILE", FlagSet: set,
-		Exec: program.Operand("give one file", func(_ context.Context, name string) error {
+		Exec: program.Operand("give one file: verify pointer -component NAME FILE", func(_ context.Context,
+			name string) error {
 			state, err := common.State()
 			if err != nil {
 				return err
 			}
 			data, err := durable.ReadFile(name, contract.MaxEnvelope)
 			if err != nil {
-				return outcome.Refuse(outcome.BadSignature, "%w", err)
+				return outcome.Refuse(reason.BadSignature, "%w", err)
 			}
 			set, err := state.Trust()
 			if err != nil {
@@ -48,10 +50,10 @@ func file() *ffcli.Command {
 		ShortUsage: "verify bundle FILE",
 		LongHelp: "Checks that the bundle breaks no rule and has the files that its manifest lists. It does not check\n" +
 			"who made the bundle: only a signed pointer proves that.",
-		Exec: program.Operand("give one file", func(_ context.Context, name string) error {
+		Exec: program.Operand("give one file: verify bundle FILE", func(_ context.Context, name string) error {
 			info, err := bundle.InspectFile(name)
 			if errors.Is(err, bundle.ErrBad) {
-				return outcome.Refuse(outcome.BadBundle, "%w", err)
+				return outcome.Refuse(reason.BadBundle, "%w", err)
 			}
 			if err != nil {
 				return err

@@ -17,6 +17,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/unit"
 )
 
@@ -64,7 +65,7 @@ func (r *roll) adopt(ctx context.Context) error {
 		err = disk.Rename(partial, set)
 	}
 	if err != nil {
-		return errors.Join(outcome.Defer(wordOf(err, outcome.IO), "saving what SLUICE_ADOPT lists: %w", err),
+		return errors.Join(outcome.Defer(codeOf(err, reason.IO), "saving what SLUICE_ADOPT lists: %w", err),
 			disk.RemoveTree(partial))
 	}
 	r.journal.Good = &contract.Build{Tuple: contract.Tuple{Channel: r.conf.Channel, Version: m.Version},
@@ -83,21 +84,21 @@ func (r *roll) takeOver(ctx context.Context, partial string) (contract.Manifest,
 	m.Gate.Probes, m.Gate.PassWithin = nil, max(m.Gate.PassWithin, contract.DefaultPassWithin)
 	others, err := r.claims()
 	if err != nil {
-		return m, outcome.Defer(outcome.IO, "%w", err)
+		return m, outcome.Defer(reason.IO, "%w", err)
 	}
 	if err := errors.Join(r.State.Disk.RemoveTree(partial), r.State.Disk.Mkdir(partial, 0o755)); err != nil {
-		return m, outcome.Defer(wordOf(err, outcome.IO), "%w", err)
+		return m, outcome.Defer(codeOf(err, reason.IO), "%w", err)
 	}
 	for i, at := range r.conf.Adopt {
 		if other, taken := others[at]; taken {
-			return m, outcome.Refuse(outcome.ForeignFile, "SLUICE_ADOPT lists %q, which belongs to component %s", at, other)
+			return m, outcome.Refuse(reason.ForeignFile, "SLUICE_ADOPT lists %q, which belongs to component %s", at, other)
 		}
 		if slices.ContainsFunc(r.conf.Adopt[:i], func(a string) bool { return r.samePath(a, at) }) {
 			continue
 		}
 		if strings.Contains(path.Base(at), "@.") || strings.HasSuffix(path.Dir(at), ".d") &&
 			slices.Contains(unitFolders, path.Dir(path.Dir(at))) {
-			return m, outcome.Refuse(outcome.ForeignFile,
+			return m, outcome.Refuse(reason.ForeignFile,
 				"SLUICE_ADOPT lists %q: templates and drop-ins can't be taken over, stop and move them away yourself", at)
 		}
 		data, mode, err := r.handMade(at)
@@ -108,7 +109,7 @@ func (r *roll) takeOver(ctx context.Context, partial string) (contract.Manifest,
 		to := filepath.Join(partial, filepath.FromSlash(f.Path))
 		if err := errors.Join(r.State.Disk.Mkdir(filepath.Dir(to), 0o755),
 			r.State.Disk.WriteFile(to, data, mode)); err != nil {
-			return m, outcome.Defer(wordOf(err, outcome.IO), "saving %q: %w", at, err)
+			return m, outcome.Defer(codeOf(err, reason.IO), "saving %q: %w", at, err)
 		}
 		m.Files = append(m.Files, f)
 		if err := r.takeOverUnit(ctx, &m, at, data); err != nil {
@@ -117,7 +118,7 @@ func (r *roll) takeOver(ctx context.Context, partial string) (contract.Manifest,
 	}
 	slices.SortFunc(m.Files, func(a, b contract.File) int { return strings.Compare(a.Path, b.Path) })
 	if err := m.Check(); err != nil {
-		return m, outcome.Refuse(outcome.ForeignFile, "SLUICE_ADOPT: %w", err)
+		return m, outcome.Refuse(reason.ForeignFile, "SLUICE_ADOPT: %w", err)
 	}
 	return m, nil
 }
@@ -127,38 +128,38 @@ func (r *roll) takeOver(ctx context.Context, partial string) (contract.Manifest,
 func (r *roll) handMade(at string) ([]byte, fs.FileMode, error) {
 	folder, err := intake.OnlyRoots(r.State.Root, path.Dir(at))
 	if errors.Is(err, intake.ErrRejected) {
-		return nil, 0, outcome.Refuse(outcome.ForeignFile, "SLUICE_ADOPT lists %q, and what others can change can't be "+
+		return nil, 0, outcome.Refuse(reason.ForeignFile, "SLUICE_ADOPT lists %q, and what others can change can't be "+
 			"taken over (%w). Read the file. If it is what you want, put a copy where only root can write, and list that",
 			at, err)
 	}
 	if err != nil {
-		return nil, 0, outcome.Defer(outcome.IO, "%w", err)
+		return nil, 0, outcome.Defer(reason.IO, "%w", err)
 	}
 	file := r.State.Root.Join(path.Join(folder, path.Base(at)))
 	st, err := os.Lstat(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, 0, outcome.Refuse(outcome.ForeignFile, "SLUICE_ADOPT lists %q, which is not there", at)
+		return nil, 0, outcome.Refuse(reason.ForeignFile, "SLUICE_ADOPT lists %q, which is not there", at)
 	}
 	if err != nil {
-		return nil, 0, outcome.Defer(outcome.IO, "%w", err)
+		return nil, 0, outcome.Defer(reason.IO, "%w", err)
 	}
 	owner := st.Sys().(*syscall.Stat_t)
 	switch {
 	case !st.Mode().IsRegular():
-		return nil, 0, outcome.Refuse(outcome.ForeignFile,
+		return nil, 0, outcome.Refuse(reason.ForeignFile,
 			"SLUICE_ADOPT lists %q, which is no regular file: put the file itself there", at)
 	case owner.Uid != uint32(os.Geteuid()) || owner.Gid != uint32(os.Getegid()):
-		return nil, 0, outcome.Refuse(outcome.ForeignFile,
+		return nil, 0, outcome.Refuse(reason.ForeignFile,
 			"SLUICE_ADOPT lists %q, which belongs to %d:%d, and not to root. Read it. If it is what you want, put a copy of "+
 				"root's there", at, owner.Uid, owner.Gid)
 	case st.Mode()&(fs.ModeSetuid|fs.ModeSetgid|fs.ModeSticky) != 0 || st.Mode().Perm()&0o022 != 0 ||
 		st.Mode().Perm()&0o400 == 0:
-		return nil, 0, outcome.Refuse(outcome.ForeignFile,
+		return nil, 0, outcome.Refuse(reason.ForeignFile,
 			"SLUICE_ADOPT lists %q, whose mode is %s: only its owner may write it, and must be able to read it", at, st.Mode())
 	}
 	data, err := durable.ReadFile(file, contract.MaxInstalled)
 	if err != nil {
-		return nil, 0, outcome.Defer(outcome.IO, "%w", err)
+		return nil, 0, outcome.Defer(reason.IO, "%w", err)
 	}
 	return data, st.Mode().Perm(), nil
 }
@@ -202,16 +203,16 @@ func (r *roll) takeOverUnit(ctx context.Context, m *contract.Manifest, at string
 	}
 	u, err := r.Manager.Unit(ctx, name)
 	if err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	switch u.UnitFileState {
 	case "enabled":
 		if unit.Install(data) == "" {
-			return outcome.Refuse(outcome.ForeignFile, "SLUICE_ADOPT lists %q, which is enabled without an [Install] section: "+
+			return outcome.Refuse(reason.ForeignFile, "SLUICE_ADOPT lists %q, which is enabled without an [Install] section: "+
 				"give it one, so that it can be enabled again", at)
 		}
 		if extra := r.extraLinks(name, data); len(extra) > 0 {
-			return outcome.Refuse(outcome.ForeignFile, "SLUICE_ADOPT lists %q, which its [Install] section does not make %v: "+
+			return outcome.Refuse(reason.ForeignFile, "SLUICE_ADOPT lists %q, which its [Install] section does not make %v: "+
 				"say WantedBy= there, or remove the link", at, extra)
 		}
 		m.Units.Enable = append(m.Units.Enable, name)
@@ -220,7 +221,7 @@ func (r *roll) takeOverUnit(ctx context.Context, m *contract.Manifest, at string
 			m.Units.Inert = append(m.Units.Inert, name)
 		}
 	default:
-		return outcome.Refuse(outcome.ForeignFile,
+		return outcome.Refuse(reason.ForeignFile,
 			"SLUICE_ADOPT lists %q, which is %s: only what is enabled or disabled can be put back", at, u.UnitFileState)
 	}
 	if path.Ext(name) == ".service" && u.Wanted() {

@@ -13,6 +13,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
@@ -69,7 +70,7 @@ func TestAdopt(t *testing.T) {
 	if err := b.apply(); outcome.Exit(err) != outcome.ExitFailed {
 		t.Error(err)
 	}
-	b.ended(one, outcome.RolledBack, outcome.Gate)
+	b.ended(one, outcome.RolledBack, reason.Gate)
 	if version, err := b.oneBuild(); err != nil || version != "" {
 		t.Errorf("after a failed first roll: %q, %v", version, err)
 	}
@@ -86,7 +87,7 @@ func TestAdopt(t *testing.T) {
 	two := b.stageFull("2")
 	b.manager.OnStart = b.failsOn("2")
 	_ = b.apply()
-	b.ended(two, outcome.RolledBack, outcome.Gate)
+	b.ended(two, outcome.RolledBack, reason.Gate)
 	if version, err := b.oneBuild(); err != nil || version != "" {
 		t.Errorf("after the second: %q, %v", version, err)
 	}
@@ -104,7 +105,7 @@ func TestAdopt(t *testing.T) {
 	four := b.stageFull("4")
 	b.manager.OnStart = b.failsOn("4")
 	_ = b.apply()
-	b.ended(four, outcome.RolledBack, outcome.Gate)
+	b.ended(four, outcome.RolledBack, reason.Gate)
 	if version, err := b.oneBuild(); err != nil || version != "3" {
 		t.Errorf("after a failed roll: %q, %v", version, err)
 	}
@@ -118,7 +119,7 @@ func TestAdoptWithoutAJournal(t *testing.T) {
 	b.cutAt(Gating)
 	b.must(os.WriteFile(b.state.Path(layout.Journal), []byte("{"), 0o644))
 	b.must(b.applier().Recover(context.Background(), false))
-	b.ended(one, outcome.RolledBack, outcome.Interrupted)
+	b.ended(one, outcome.RolledBack, reason.Interrupted)
 	if version, err := b.oneBuild(); err != nil || version != "" {
 		t.Errorf("%q, %v", version, err)
 	}
@@ -189,7 +190,7 @@ func TestAdoptRefuses(t *testing.T) {
 			c.spoil(b)
 			one := b.stageFull("1")
 			_ = b.apply()
-			if r := b.ended(one, outcome.Refused, outcome.ForeignFile); !strings.Contains(r.Reason, c.says) {
+			if r := b.ended(one, outcome.Refused, reason.ForeignFile); !strings.Contains(string(r.Reason), c.says) {
 				t.Errorf("%q does not say %q", r.Reason, c.says)
 			}
 			if exists(b.state.Set(contract.BeforeSluice)) || exists(b.root.PartialSet("edge", string(contract.BeforeSluice))) ||
@@ -247,9 +248,9 @@ func TestAdoptedGoesBackWhereRootDecides(t *testing.T) {
 					c.change(b)
 					b.refuse()
 					b.must(b.apply())
-					word := outcome.Word("")
+					word := reason.Code("")
 					if c.why != "" {
-						word = outcome.Kept
+						word = reason.Kept
 					}
 					r = b.ended(one, outcome.Removed, word)
 				} else {
@@ -262,7 +263,7 @@ func TestAdoptedGoesBackWhereRootDecides(t *testing.T) {
 						return fails(name, u)
 					}
 					_ = b.apply()
-					r = b.ended(one, outcome.RolledBack, outcome.Gate)
+					r = b.ended(one, outcome.RolledBack, reason.Gate)
 				}
 				if in, _ := os.ReadDir(victim); c.why != "" && len(in) > 0 {
 					t.Errorf("root was led to %v", in)
@@ -274,8 +275,8 @@ func TestAdoptedGoesBackWhereRootDecides(t *testing.T) {
 				if data, err := os.ReadFile(b.root.Join(at)); err != nil || string(data) != "#!edge of old" {
 					t.Errorf("%q, %v", data, err)
 				}
-				if strings.Contains(r.Reason, "is in "+kept+" and not in its place") != (c.why != "") ||
-					!strings.Contains(r.Reason, c.why) || strings.Contains(r.Reason, "somebody has changed") {
+				if strings.Contains(string(r.Reason), "is in "+kept+" and not in its place") != (c.why != "") ||
+					!strings.Contains(string(r.Reason), c.why) || strings.Contains(string(r.Reason), "somebody has changed") {
 					t.Errorf("it says %q", r.Reason)
 				}
 			})
@@ -297,7 +298,7 @@ func TestAdoptWhatIsStarting(t *testing.T) {
 		}
 	}}
 	_ = a.Run(context.Background(), context.Background())
-	b.ended(one, outcome.RolledBack, outcome.Gate)
+	b.ended(one, outcome.RolledBack, reason.Gate)
 	if version, err := b.oneBuild(); err != nil || version != "" {
 		t.Errorf("%q, %v", version, err)
 	}
@@ -318,7 +319,7 @@ func TestAdoptFromUsrLib(t *testing.T) {
 			one := b.stageFull("1")
 			b.manager.OnStart = b.failsOn("1")
 			_ = b.apply()
-			b.ended(one, outcome.RolledBack, outcome.Gate)
+			b.ended(one, outcome.RolledBack, reason.Gate)
 			if exists(b.root.Join(etc)) || string(must(os.ReadFile(b.root.Join(usr)))) != text {
 				t.Error("it is not as it was")
 			}
@@ -349,7 +350,8 @@ func TestAdoptedConfiguration(t *testing.T) {
 			b.adopts(unit)
 			one := b.stage("1", map[string]string{conf: c.its}, nil)
 			b.must(b.apply())
-			if r := b.ended(one, outcome.Applied, outcome.Word(c.word)); c.word != "" && !strings.Contains(r.Reason, "/"+conf) {
+			if r := b.ended(one, outcome.Applied, reason.Code(c.word)); c.word != "" &&
+				!strings.Contains(string(r.Reason), "/"+conf) {
 				t.Errorf("it does not name the file: %s", r.Reason)
 			}
 			two := b.stage("2", map[string]string{conf: c.its}, nil)
@@ -371,7 +373,7 @@ func TestPackageIsGone(t *testing.T) {
 	one := b.stageFull("1")
 	b.must(b.apply())
 	b.must(b.applier().Repair(t.Context(), false))
-	b.ended(one, outcome.Applied, outcome.Package)
+	b.ended(one, outcome.Applied, reason.Package)
 	b.must(os.Remove(b.root.Join(unit)))
 	b.must(b.applier().Repair(t.Context(), false))
 	b.ended(one, outcome.Applied, "")

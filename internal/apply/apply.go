@@ -18,6 +18,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 	"sluice/internal/trust"
@@ -41,10 +42,11 @@ type Applier struct {
 	Leaving bool             // the whole box leaves its deployment: what needs a component goes, too
 	Purge   bool             // with a component go the folders that its units declare
 
-	conf     config.Component
-	revalues bool               // this run gives the good build other values: how that ends is no promote's end
-	withData []contract.Version // what is staged goes back from these with its data
-	read     struct {           // the good set that was read before this run had the lock
+	conf      config.Component
+	aftermath *decide.Aftermath  // of the good build, when this run began to roll
+	revalues  bool               // this run gives the good build other values: how that ends is no promote's end
+	withData  []contract.Version // what is staged goes back from these with its data
+	read      struct {           // the good set that was read before this run had the lock
 		manifest contract.Digest
 		begun    time.Time
 	}
@@ -56,15 +58,11 @@ func (a *Applier) Run(ctx, locks context.Context) error {
 	lock, err := a.acquire(locks)
 	defer lock.Release()
 	if errors.Is(err, durable.ErrBusy) { // heal may have started this run without a marker
-		return errors.Join(outcome.Defer(outcome.Interrupted, "%w", err), intake.Raise(a.State.Path(layout.Staged)))
+		return errors.Join(outcome.Defer(reason.Interrupted, "%w", err), intake.Raise(a.State.Path(layout.Staged)))
 	}
 	// Not before this run has the lock: stage raises the marker early, and holds the lock until all is there.
 	_, terr := intake.Take(a.State.Root, layout.OptOf, layout.Staged, string(a.State.Name))
 	if err = errors.Join(err, terr); err != nil {
-		if a.Auto { // the marker stays, so the service manager starts apply again at once, say on a disk that is read-only
-			lock.Release() // heal may be able to mend what is wrong
-			<-locks.Done()
-		}
 		return err
 	}
 	if a.Box, err = config.LoadBox(a.State.Root); err != nil {
@@ -88,6 +86,16 @@ func (a *Applier) Run(ctx, locks context.Context) error {
 	if err := a.endTrial(ctx); err != nil {
 		return err
 	}
+	err = errors.Join(a.rollNext(ctx, lock), a.endRepromote(ctx, lock))
+	// heal may have judged a setup that came meanwhile by records which this run has replaced since.
+	if conf, confErr := config.LoadComponent(a.State.Root, a.State.Name); confErr == nil && conf.Digest != a.conf.Digest {
+		a.wake(a.State)
+	}
+	return err
+}
+
+// rollNext rolls to what is staged. If that is not wanted, or fails, it gives the good build its new values.
+func (a *Applier) rollNext(ctx context.Context, lock *durable.Lock) error {
 	var errs []error
 	for _, next := range []func() (contract.Build, string, error){a.staged, a.revalued} {
 		b, why, err := next()
@@ -183,16 +191,13 @@ func (a *Applier) revalued() (b contract.Build, why string, _ error) {
 	}
 	action, why := decide.Revalue(in, b.Values)
 	if action == decide.Update {
-		return b, "", a.mayRevalue()
+		return b, "", a.State.MayRevalue(a.Urgent, a.Now())
 	}
 	if in.Applied.Same(b) { // somebody has set the old ones again
 		err = a.State.Revalued(contract.Result{Outcome: outcome.Applied}, "")
 	}
 	return b, why, err
 }
-
-// mayRevalue returns an error if new values have to wait.
-func (a *Applier) mayRevalue() error { return a.State.MayRevalue(a.Urgent, a.Now()) }
 
 // values returns the digest of the values that a build would have now. Of a damaged set the roll
 // tells.
@@ -225,7 +230,7 @@ func (a *Applier) outdated(staged *contract.Staged) (string, error) {
 		return "", err
 	}
 	in.Seen, in.Channel, in.Config = set.Counting(a.State.Name, in.Seen), a.conf.Channel, a.conf.Digest
-	if a.Again { // however it has ended
+	if a.Again || decide.Freed(in, a.State.LastRemoval(a.Now())) { // however it has ended
 		in.Result = nil
 	}
 	var missing error
@@ -236,7 +241,7 @@ func (a *Applier) outdated(staged *contract.Staged) (string, error) {
 	}
 	target := contract.Target{Component: a.State.Name, Channel: staged.Channel}
 	if !set.Counts(target, staged.Vouched) {
-		return "", outcome.Defer(outcome.BadSignature, "the keys that signed the promote of %s don't count any more, by "+
+		return "", outcome.Defer(reason.BadSignature, "the keys that signed the promote of %s don't count any more, by "+
 			"trust document %d", staged.Version, set.Number)
 	}
 	// It may have waited here for weeks.
@@ -263,6 +268,9 @@ func (a *Applier) good() (*contract.Build, error) {
 		return nil, err
 	}
 	version := contract.Version(filepath.Base(target))
+	if _, err := os.Lstat(a.State.Set(version)); errors.Is(err, fs.ErrNotExist) {
+		return nil, nil // the build is lost with its record: there is nothing to go back to
+	}
 	_, digest, err := record.Manifest(a.State.Set(version))
 	if err != nil {
 		return nil, err
@@ -296,23 +304,28 @@ func (a *Applier) built(m contract.Manifest, b *contract.Build) node.Build {
 
 // finish writes result.json for a build, after everything else but the
 // journal.
-func (a *Applier) finish(b contract.Build, o outcome.Outcome, reason, lines string, started time.Time,
+func (a *Applier) finish(b contract.Build, o outcome.Outcome, why reason.Text, lines string, started time.Time,
 	down time.Duration) error {
 	// Recovery goes on without a configuration, and a record needs a digest.
 	conf := cmp.Or(a.conf.Digest, contract.Sum(nil))
-	r := contract.Result{Tuple: b.Tuple, Values: b.Values, Outcome: o, Reason: reason, Config: conf,
+	r := contract.Result{Tuple: b.Tuple, Values: b.Values, Outcome: o, Reason: why, Config: conf,
 		At: contract.At(a.Now()), TookMS: time.Since(started).Milliseconds(), DownMS: down.Milliseconds()}
 	if down < 0 {
 		r.DownMS = -1
 	}
-	conclude := a.State.Conclude
-	if a.revalues {
-		conclude = a.State.Revalued
+	var err error
+	switch {
+	case a.revalues:
+		err = a.State.Revalued(r, lines)
+	case a.aftermath != nil:
+		err = a.State.ConcludeAfter(*a.aftermath, r, lines)
+	default:
+		err = a.State.ConcludeAfter(a.State.Aftermath(), r, lines)
 	}
-	if err := conclude(r, lines); err != nil {
+	if err != nil {
 		return err
 	}
-	a.Log.Info("ended", "component", a.State.Name, "version", b.Version, "outcome", o, "reason", reason)
+	a.Log.Info("ended", "component", a.State.Name, "version", b.Version, "outcome", o, "reason", why)
 	a.Status("%s %s: %s", a.State.Name, b.Version, o)
 	return nil
 }
@@ -324,5 +337,5 @@ func (a *Applier) ends(b contract.Build, err error, started time.Time) error {
 	if !errors.As(err, &e) {
 		return err
 	}
-	return errors.Join(err, a.finish(b, e.Outcome, e.Reason(), "", started, -1))
+	return errors.Join(err, a.finish(b, e.Outcome, e.Reason().Text(), "", started, -1))
 }

@@ -22,6 +22,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 	"sluice/test/fault"
@@ -144,10 +145,10 @@ func (b *testbox) applier() *Applier {
 func (b *testbox) apply() error { return b.applier().Run(context.Background(), context.Background()) }
 
 // ended checks how a promote ended, and that nothing is left open.
-func (b *testbox) ended(want contract.Tuple, o outcome.Outcome, word outcome.Word) contract.Result {
+func (b *testbox) ended(want contract.Tuple, o outcome.Outcome, word reason.Code) contract.Result {
 	b.t.Helper()
 	r, ok, err := record.Load[contract.Result](b.state, layout.Result)
-	if err != nil || !ok || !r.Tuple.Equal(want) || r.Outcome != o || r.Word() != word {
+	if err != nil || !ok || !r.Tuple.Equal(want) || r.Outcome != o || r.Reason.Code() != word {
 		b.t.Errorf("result %+v (%v), want %s %s %s", r, err, want.Version, o, word)
 	}
 	if b.state.Open() {
@@ -200,7 +201,7 @@ func TestFirstInstallThatFailsLeavesNothing(t *testing.T) {
 	if err := b.apply(); outcome.Exit(err) != outcome.ExitFailed {
 		t.Errorf("exit %d: %v", outcome.Exit(err), err)
 	}
-	b.ended(one, outcome.RolledBack, outcome.Gate)
+	b.ended(one, outcome.RolledBack, reason.Gate)
 	for _, gone := range []string{b.state.Path(layout.Current), b.state.Path(layout.Good),
 		b.root.Join("/etc/systemd/system/edge.service")} {
 		if exists(gone) {
@@ -249,7 +250,7 @@ func TestRollForwardAndBack(t *testing.T) {
 	if outcome.Exit(err) != outcome.ExitFailed {
 		t.Error(err)
 	}
-	b.ended(three, outcome.RolledBack, outcome.Gate)
+	b.ended(three, outcome.RolledBack, reason.Gate)
 	b.runs("2")
 	if got := b.manager.Active(); !slices.Equal(got, []string{"edge.service"}) {
 		t.Errorf("active: %v", got)
@@ -281,8 +282,8 @@ func TestLastLines(t *testing.T) {
 			if err := b.apply(); err == nil || strings.Contains(err.Error(), lines) {
 				t.Error(err)
 			}
-			r := b.ended(two, outcome.RolledBack, outcome.Gate)
-			if told := b.state.Told(r).Reason; strings.Contains(told, lines) != c.want {
+			r := b.ended(two, outcome.RolledBack, reason.Gate)
+			if told := b.state.Told(r).Reason; strings.Contains(string(told), lines) != c.want {
 				t.Errorf("it tells %q", told)
 			}
 			b.must(filepath.WalkDir(string(b.root), func(path string, e fs.DirEntry, err error) error {
@@ -315,7 +316,7 @@ func TestRollbackFailed(t *testing.T) {
 	if outcome.Exit(err) != outcome.ExitFailed {
 		t.Error(err)
 	}
-	b.ended(two, outcome.RollbackFailed, outcome.Gate)
+	b.ended(two, outcome.RollbackFailed, reason.Gate)
 	restarts := 0
 	for _, call := range b.manager.Calls() {
 		if call == "restart edge.service" {
@@ -336,34 +337,34 @@ func TestRollbackFailed(t *testing.T) {
 func TestGateReasons(t *testing.T) {
 	for name, c := range map[string]struct {
 		start func(*systemd.Unit) string
-		word  outcome.Word
+		word  reason.Code
 		says  string
 	}{
 		"exits 78": {func(u *systemd.Unit) string {
 			u.ExitCode, u.ExitStatus = 1, 78
 			return systemd.JobDone
-		}, outcome.Gate, "exited 78"},
+		}, reason.Gate, "exited 78"},
 		"never active": {func(u *systemd.Unit) string {
 			u.ActiveState = "activating"
 			return systemd.JobDone
-		}, outcome.Gate, "not within 5ms"},
+		}, reason.Gate, "not within 5ms"},
 		"killed": {func(u *systemd.Unit) string {
 			u.ActiveState, u.ExitCode, u.ExitStatus = "failed", 2, 9
 			return systemd.JobDone
-		}, outcome.Gate, "signal 9"},
-		"job failed": {func(u *systemd.Unit) string { return "timeout" }, outcome.Gate, `ended as "timeout"`},
+		}, reason.Gate, "signal 9"},
+		"job failed": {func(u *systemd.Unit) string { return "timeout" }, reason.Gate, `ended as "timeout"`},
 		"changed on disk": {func(u *systemd.Unit) string {
 			u.NeedReload = true
 			return systemd.JobDone
-		}, outcome.Gate, "changed after the manager read it"},
+		}, reason.Gate, "changed after the manager read it"},
 		"a drop-in": {func(u *systemd.Unit) string {
 			u.Exec = "/usr/local/bin/other"
 			return systemd.JobDone
-		}, outcome.Gate, "a drop-in replaces it"},
+		}, reason.Gate, "a drop-in replaces it"},
 		"inactive, exits 0": {func(u *systemd.Unit) string {
 			u.ActiveState, u.ExitCode = "inactive", 1
 			return systemd.JobDone
-		}, outcome.Gate, "exit status 0"},
+		}, reason.Gate, "exit status 0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -379,7 +380,7 @@ func TestGateReasons(t *testing.T) {
 				return systemd.JobDone
 			}
 			_ = b.apply()
-			if r := b.ended(two, outcome.RolledBack, c.word); !strings.Contains(r.Reason, c.says) {
+			if r := b.ended(two, outcome.RolledBack, c.word); !strings.Contains(string(r.Reason), c.says) {
 				t.Errorf("%q does not say %q", r.Reason, c.says)
 			}
 			b.runs("1")
@@ -406,7 +407,7 @@ func TestAliasBecomesAUnit(t *testing.T) {
 	b.must(os.Symlink("/etc/systemd/system/other.service", b.root.Join("/etc/systemd/system/web.service")))
 	two = b.stage("2", map[string]string{"units/web.service": "[Service]\nType=oneshot\nExecStart=/x\n"}, nil)
 	_ = b.apply()
-	b.ended(two, outcome.Refused, outcome.ForeignFile)
+	b.ended(two, outcome.Refused, reason.ForeignFile)
 }
 
 // A unit that dies in the soak and is started again by the manager looks
@@ -414,17 +415,17 @@ func TestAliasBecomesAUnit(t *testing.T) {
 func TestSoakComparesLives(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*systemd.Unit)
-		word   outcome.Word
+		word   reason.Code
 	}{
-		"restarts":      {func(u *systemd.Unit) { u.InvocationID, u.NRestarts = "other", u.NRestarts+1 }, outcome.Soak},
-		"entered again": {func(u *systemd.Unit) { u.ActiveEnter++ }, outcome.Soak},
+		"restarts":      {func(u *systemd.Unit) { u.InvocationID, u.NRestarts = "other", u.NRestarts+1 }, reason.Soak},
+		"entered again": {func(u *systemd.Unit) { u.ActiveEnter++ }, reason.Soak},
 		"ends": {func(u *systemd.Unit) {
 			u.ActiveState, u.MainExit, u.ActiveExit = "inactive", 7, 8
-		}, outcome.Soak},
-		"restarted by somebody": {func(u *systemd.Unit) { u.InvocationID = "other" }, outcome.Interrupted},
+		}, reason.Soak},
+		"restarted by somebody": {func(u *systemd.Unit) { u.InvocationID = "other" }, reason.Interrupted},
 		"stopped by somebody": {func(u *systemd.Unit) {
 			u.ActiveState, u.MainExit, u.ActiveExit = "inactive", 8, 7
-		}, outcome.Interrupted},
+		}, reason.Interrupted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -473,7 +474,7 @@ func TestVersionCommand(t *testing.T) {
 			two := b.stage("2", nil, nil)
 			b.manager.OnRun = func(systemd.Command) systemd.Output { return c.out }
 			_ = b.apply()
-			word := outcome.VersionLie
+			word := reason.VersionLie
 			if c.want == outcome.Applied {
 				word = ""
 			}
@@ -503,7 +504,7 @@ func TestForeign(t *testing.T) {
 			prepare(b)
 			one := b.stage("1", nil, nil)
 			_ = b.apply()
-			b.ended(one, outcome.Refused, outcome.ForeignFile)
+			b.ended(one, outcome.Refused, reason.ForeignFile)
 			if slices.ContainsFunc(b.manager.Calls(), func(c string) bool {
 				return c != "run edge"
 			}) || exists(b.state.Path(layout.Current)) {
@@ -532,8 +533,8 @@ func TestForeignOfAnotherComponent(t *testing.T) {
 		Build:   contract.Build{Tuple: tuple, ManifestSHA256: contract.Sum(m.Encode())},
 		Vouched: contract.Vouched{Trust: 1, KeyIDs: []string{}}}))
 	_ = other.apply()
-	r := other.ended(tuple, outcome.Refused, outcome.ForeignFile)
-	if !strings.Contains(r.Reason, "component edge") {
+	r := other.ended(tuple, outcome.Refused, reason.ForeignFile)
+	if !strings.Contains(string(r.Reason), "component edge") {
 		t.Error(r.Reason)
 	}
 }
@@ -591,14 +592,14 @@ func TestDamagedSetsAreNotLeftNorTaken(t *testing.T) {
 	if err := b.apply(); outcome.Exit(err) != outcome.ExitDeferred {
 		t.Error(err)
 	}
-	b.ended(two, outcome.Deferred, outcome.BadGoodSet)
+	b.ended(two, outcome.Deferred, reason.BadGoodSet)
 	for name, text := range map[string]string{"bin/more": "", "bin/edge": "#!evil 1"} { // as long as the signed one
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
 			one := b.stage("1", nil, nil)
 			b.must(os.WriteFile(filepath.Join(b.state.Set("1"), name), []byte(text), 0o755))
 			_ = b.apply()
-			b.ended(one, outcome.Deferred, outcome.DigestMismatch)
+			b.ended(one, outcome.Deferred, reason.DigestMismatch)
 		})
 	}
 }
@@ -656,12 +657,11 @@ func TestGoodSetIsReadAhead(t *testing.T) {
 	lock.Release()
 	b.must(os.WriteFile(filepath.Join(b.state.Set("1"), "bin/edge"), []byte("#!evil 1"), 0o755))
 	_ = a.Run(t.Context(), t.Context())
-	b.ended(two, outcome.Deferred, outcome.BadGoodSet)
+	b.ended(two, outcome.Deferred, reason.BadGoodSet)
 }
 
-// If the marker can't be taken away, systemd starts apply again as soon as it ends: so it rests. Meanwhile heal can
-// have the lock, and mend what is wrong.
-func TestBrokenDiskIsGivenTime(t *testing.T) {
+// If the marker can't be taken away, apply fails at once: then its unit backs off, and the self-check sees it.
+func TestBrokenDiskFailsAtOnce(t *testing.T) {
 	for name, place := range map[string]layout.Place{"no lock": layout.Lock, "no marker": layout.StagedMark} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -673,20 +673,9 @@ func TestBrokenDiskIsGivenTime(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				locks, cancel := context.WithTimeout(t.Context(), LockWait)
 				defer cancel()
-				a, began, ended := b.applier(), time.Now(), make(chan error)
+				a, began := b.applier(), time.Now()
 				a.Auto = true
-				go func() { ended <- a.Run(t.Context(), locks) }()
-				synctest.Wait()
-				if place != layout.Lock {
-					now, stop := context.WithCancel(t.Context())
-					stop()
-					lock, err := durable.Acquire(now, b.state.Path(layout.Lock))
-					if err != nil {
-						t.Error("it rests with the lock: ", err)
-					}
-					lock.Release()
-				}
-				if err := <-ended; err == nil || time.Since(began) != LockWait {
+				if err := a.Run(t.Context(), locks); outcome.Exit(err) != outcome.ExitFailed || time.Since(began) > 0 {
 					t.Errorf("after %s: %v", time.Since(began), err)
 				}
 			})
@@ -772,7 +761,7 @@ func TestReasonsAreText(t *testing.T) {
 		return systemd.Output{Text: strings.Repeat("\xff\xe9ü", 2000)}
 	}
 	_ = b.apply()
-	if r := b.ended(two, outcome.Refused, outcome.VersionLie); len(r.Reason) > contract.MaxReason {
+	if r := b.ended(two, outcome.Refused, reason.VersionLie); len(r.Reason) > contract.MaxReason {
 		t.Errorf("%d bytes", len(r.Reason))
 	}
 }
@@ -847,6 +836,6 @@ func TestASocketThatWasGivenUp(t *testing.T) {
 	if err := b.apply(); outcome.Exit(err) != outcome.ExitFailed {
 		t.Error(err)
 	}
-	b.ended(two, outcome.RolledBack, outcome.Gate)
+	b.ended(two, outcome.RolledBack, reason.Gate)
 	b.runs("1")
 }

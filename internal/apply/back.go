@@ -7,7 +7,6 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"sluice/internal/contract"
 	"sluice/internal/decide"
@@ -15,6 +14,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
@@ -25,7 +25,7 @@ func (r *roll) back(ctx context.Context, why error) error {
 		// Told to stop, at shutdown or by hand. The journal says what to do.
 		return fmt.Errorf("stopped in the middle of a roll, recover puts the good build back: %w", ctx.Err())
 	}
-	r.journal.Reason = contract.Clip(why.Error())
+	r.journal.Reason = contract.Clip(outcome.ReasonOf(why, reason.Converge).Text())
 	r.hear(why)
 	return r.revert(ctx)
 }
@@ -36,6 +36,8 @@ func (r *roll) revert(ctx context.Context) error {
 	if err := r.State.Disk.Remove(r.State.Path(layout.Reserve)); err != nil {
 		r.report(fmt.Errorf("%w, ignoring", err))
 	}
+	failedBefore := len(r.revived()) > 0
+	r.reviveFailed(ctx) // also what the new build has taken down without restarting it
 	if err := r.enter(Reverting); err != nil {
 		r.report(fmt.Errorf("%w, ignoring: the earlier phase says back as well", err))
 	}
@@ -69,7 +71,7 @@ func (r *roll) revert(ctx context.Context) error {
 	if err := r.goodIsApplied(); err != nil {
 		return err
 	}
-	if word := wordIn(gateErr); word == outcome.Interrupted || word == outcome.Dependency {
+	if code := outcome.CodeOf(gateErr); code == reason.Interrupted || code == reason.Dependency {
 		// The good build is there. That it is not up is neither build's fault.
 		r.also("the good build could not be judged: %s", gateErr)
 		gateErr = nil
@@ -77,7 +79,10 @@ func (r *roll) revert(ctx context.Context) error {
 	if gateErr != nil {
 		r.hear(gateErr)
 		r.also("and the good build does not pass its gate either: %s", gateErr)
-		return r.recordBack(outcome.RollbackFailed)
+		// A release that was only interrupted may be what mends the good build: it keeps its next try.
+		if !failedBefore || r.journal.Reason.Code().Blames() {
+			return r.recordBack(outcome.RollbackFailed)
+		}
 	}
 	r.acquit(ctx)
 	r.journal.Phase, r.journal.Node = Reverted, attemptNode(decide.Attempt(r.last(), r.journal.Target.Tuple,
@@ -102,21 +107,9 @@ func (r *roll) undo(ctx context.Context, move *graph.Dag, walk graph.Walk) []gra
 	return slices.DeleteFunc(reports, failed)
 }
 
-// also adds to the reason what came on the way back. Each life that goes back says it again:
-// once is enough.
+// also adds to the reason what came on the way back.
 func (r *roll) also(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !strings.Contains(r.journal.Reason, text) {
-		r.journal.Reason = contract.Clip(r.journal.Reason + "; " + text)
-	}
-}
-
-// wordIn is the word of an end; "" for none.
-func wordIn(err error) outcome.Word {
-	var e *outcome.Error
-	if errors.As(err, &e) {
-		return e.Word
-	}
-	return ""
+	r.journal.Reason = contract.Clip(r.journal.Reason.Amend(format, args...))
 }
 
 // judgeGood judges the build that was put back, which may fail once.
@@ -127,6 +120,13 @@ func (r *roll) judgeGood(ctx context.Context, k node.Maker) error {
 	err := r.judge(ctx, r.good, r.target, k.Jobs)
 	if err == nil || ctx.Err() != nil || errors.Is(err, systemd.ErrAway) {
 		return err
+	}
+	var failed failedProbe
+	if errors.As(err, &failed) && failed.of == r.State.Name { // what was not restarted may hang since the new build
+		if _, err := r.reviveHung(ctx, failed.probe); err != nil {
+			return err
+		}
+		k.Revive = r.revived()
 	}
 	if err := k.Restart(ctx, r.good, append(k.Restarts(r.good, r.target), k.Leaning()...)); err != nil {
 		return err
@@ -163,9 +163,9 @@ func (r *roll) recordBack(o outcome.Outcome) error {
 	if err := r.conclude(o, r.journal.Reason, -1); err != nil {
 		return err
 	}
-	word, text, _ := strings.Cut(r.journal.Reason, ": ")
+	why := r.journal.Reason.First()
 	if r.revalues {
-		word, text = string(outcome.Values), "it has its old values back: "+r.journal.Reason
+		why = reason.Of(reason.Values, "it has its old values back: %s", r.journal.Reason)
 	}
-	return errors.Join(&outcome.Error{Outcome: o, Word: outcome.Word(word), Err: errors.New(text)}, r.close(r.old()))
+	return errors.Join(&outcome.Error{Outcome: o, Code: why.Code, Err: errors.New(why.Detail)}, r.close(r.old()))
 }

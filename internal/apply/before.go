@@ -2,7 +2,6 @@ package apply
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"path"
 	"path/filepath"
@@ -13,7 +12,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/node"
-	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
@@ -50,7 +49,7 @@ func (r *roll) lookBefore(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if units[name] = u; u.Wanted() {
+			if units[name] = u; r.wasActive(u) {
 				r.journal.WasActive = append(r.journal.WasActive, name)
 			}
 		}
@@ -59,32 +58,43 @@ func (r *roll) lookBefore(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// failing are the probes of the good build that fail while its services are up, and
-// those services that a drop-in on this box starts by another program.
-func (r *roll) failing(ctx context.Context) (failing []string, _ error) {
+// examine notes in the journal what is wrong with the good build: the services that have failed or hang, the probes
+// that fail while its services are up, and the services that a drop-in on this box starts by another program.
+func (r *roll) examine(ctx context.Context) error {
 	if !r.Manager.Live() {
-		return nil, nil
+		return nil
 	}
 	for _, d := range r.leaning() {
-		failing = append(failing, d.failingProbes(ctx)...)
+		r.journal.Failing = append(r.journal.Failing, d.failingProbes(ctx)...)
 	}
 	j, down := r.newJudge(r.good), map[string]systemd.Unit{}
 	for _, name := range r.maker().Restarts(r.good, node.Build{}) {
 		u, err := r.Manager.Unit(ctx, name)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if !u.Active() {
 			down[name] = u
 		}
 		if j.started(u) != nil {
-			failing = append(failing, name)
+			r.journal.Failing = append(r.journal.Failing, name)
 		}
 	}
-	if len(r.turnedOff(down)) < len(down) { // of one that the owner has turned off, nothing answers either
-		return failing, nil
+	for _, name := range r.maker().EnabledSockets(r.good) { // one that is down explains a probe, as a service does
+		u, err := r.Manager.Unit(ctx, name)
+		if err != nil {
+			return err
+		}
+		if !u.Active() && !u.Unmet {
+			down[name] = u
+		}
 	}
-	return append(failing, j.failingProbes(ctx)...), ctx.Err()
+	r.reviveFailed(ctx)
+	off := len(r.turnedOff(down))
+	masked := slices.ContainsFunc(r.good.Manifest.Units.Restart, func(s contract.Restart) bool {
+		return node.Masked(r.State.Root.Join(node.Target(contract.UnitsFolder + contract.UnitFile(s.Unit))))
+	})
+	return r.examineProbes(ctx, off < len(down), off > 0 || masked)
 }
 
 // turnedOff are the units of both builds that the owner of the box has masked, or
@@ -121,8 +131,11 @@ func (r *roll) turnedOff(units map[string]systemd.Unit) []string {
 
 // excused reports whether a probe decides nothing: the good build has the same one,
 // and it failed before anything changed, while its services were up. What it asks
-// for depends on something else on this box. Once it passes, a build is held to it.
-func (r *roll) excused(p contract.Probe) bool {
+// for depends on something else on this box. Once it passes, a build is held to it. failed is how it fails now.
+func (r *roll) excused(p contract.Probe, failed error) bool {
+	if e, known := r.excuses[p.String()]; known && !e.covers(failed) {
+		return false
+	}
 	return slices.Contains(r.journal.Failing, p.String()) &&
 		slices.ContainsFunc(r.good.Manifest.Gate.Probes, func(o contract.Probe) bool {
 			return o.String() == p.String() && o.Status == p.Status
@@ -131,37 +144,46 @@ func (r *roll) excused(p contract.Probe) bool {
 
 // aside is the reason that is recorded with a build that stays: what of it could
 // not be armed, what is off on this box, and which probes decided nothing.
-func (r *roll) aside(arming error) string {
-	var words []string
+func (r *roll) aside(arming error) reason.Text {
+	var all reason.List
 	if arming != nil {
-		words = append(words, fmt.Sprintf("%s: %s", outcome.Arm, arming))
+		all = append(all, reason.Of(reason.Arm, "%s", arming))
 	}
 	for _, u := range r.journal.Off {
-		words = append(words, fmt.Sprintf("%s: %s is disabled or masked on this box, and stays so", outcome.Off, u))
+		all = append(all, reason.Of(reason.Off, "%s is disabled or masked on this box, and stays so", u))
 	}
-	for _, name := range r.target.Manifest.UnitFiles() {
-		for _, dir := range elsewhere {
-			if at := path.Join(dir, name); exists(r.State.Root.Join(at)) {
-				if owner := node.PackageOf(r.State.Root, at); owner != "" {
-					words = append(words, fmt.Sprintf("%s: %s of package %s is still there. If you remove the package, this box "+
-						"keeps its own %[2]s running", outcome.Package, name, owner))
-				}
-				break
-			}
-		}
-	}
+	all = append(all, r.packaged(r.target.Manifest)...)
 	for _, at := range r.unread() {
-		words = append(words, fmt.Sprintf("%s: this box has another %s than the release, and the service reads that of the "+
-			"release", outcome.Unread, at))
+		all = append(all, reason.Of(reason.Unread,
+			"this box has another %s than the release, and the service reads that of the release", at))
 	}
 	for _, p := range r.journal.Failing {
-		what := fmt.Sprintf("probe %s failed before the roll too, so it decided nothing", p)
+		unproved := reason.Of(reason.Unproved, "probe %s failed before the roll too, so it decided nothing", p)
 		if r.target.Manifest.Ships(p) {
-			what = fmt.Sprintf("%s is started by another program, as a drop-in on this box says", p)
+			unproved = reason.Of(reason.Unproved, "%s is started by another program, as a drop-in on this box says", p)
 		}
-		words = append(words, fmt.Sprintf("%s: %s", outcome.Unproved, what))
+		all = append(all, unproved)
 	}
-	return strings.Join(words, "; ")
+	return all.Text()
+}
+
+// packaged names the units of a build that a package on this box has, too.
+func (a *Applier) packaged(m contract.Manifest) reason.List {
+	var all reason.List
+	for _, name := range m.UnitFiles() {
+		for _, dir := range elsewhere {
+			at := path.Join(dir, name)
+			if !exists(a.State.Root.Join(at)) {
+				continue
+			}
+			if owner := node.PackageOf(a.State.Root, at); owner != "" {
+				all = append(all, reason.Of(reason.Package, "%s of package %s is still there. If you remove the package, "+
+					"this box keeps its own %[1]s running", name, owner))
+			}
+			break
+		}
+	}
+	return all
 }
 
 // maxOwn is how much of a configuration file is compared, in bytes.
@@ -194,20 +216,18 @@ func (r *roll) unread() (out []string) {
 // unpackaged takes back what aside has said of a package whose unit is gone by now. The caller holds the lock.
 func (a *Applier) unpackaged() error {
 	last := record.Optional[contract.Result](a.State, layout.Result)
-	if last == nil || !strings.Contains(last.Reason, string(outcome.Package)+": ") {
+	if last == nil || !last.Reason.List().Has(reason.Package) {
 		return nil
 	}
-	said := strings.Split(last.Reason, "; ")
-	left := slices.DeleteFunc(slices.Clone(said), func(text string) bool {
-		of, is := strings.CutPrefix(text, string(outcome.Package)+": ")
-		name, _, _ := strings.Cut(of, " ")
-		return is && !slices.ContainsFunc(elsewhere, func(dir string) bool {
-			return exists(a.State.Root.Join(path.Join(dir, name)))
-		})
-	})
-	if len(left) == len(said) {
+	m, _, err := record.Manifest(a.State.Set(last.Version))
+	if err != nil {
+		return nil // Repair tells of a damaged set
+	}
+	before := last.Reason.List()
+	now := append(before.Without(reason.Package), a.packaged(m)...)
+	if len(now) >= len(before) {
 		return nil
 	}
-	last.Reason = strings.Join(left, "; ")
+	last.Reason = now.Text()
 	return a.State.Save(layout.Result, *last)
 }

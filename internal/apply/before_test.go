@@ -13,6 +13,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 	"sluice/test/recorder"
@@ -43,28 +44,28 @@ func TestProbesThatFailedBefore(t *testing.T) {
 	for name, c := range map[string]struct {
 		act     func(b *testbox, address string) (now contract.Tuple)
 		outcome outcome.Outcome
-		word    outcome.Word
+		word    reason.Code
 	}{
 		"a good release": {func(b *testbox, address string) contract.Tuple {
 			return b.stage("2", nil, probing(address))
-		}, outcome.Applied, outcome.Unproved},
+		}, outcome.Applied, reason.Unproved},
 		"a bad release goes back": {func(b *testbox, address string) contract.Tuple {
 			b.manager.OnStart = b.failsOn("2")
 			return b.stage("2", nil, probing(address))
-		}, outcome.RolledBack, outcome.Gate},
+		}, outcome.RolledBack, reason.Gate},
 		"a new probe counts": {func(b *testbox, address string) contract.Tuple {
 			return b.stage("2", nil, probing(address, "127.0.0.1:1"))
-		}, outcome.RolledBack, outcome.Gate},
+		}, outcome.RolledBack, reason.Gate},
 		"the service was turned off": {func(b *testbox, address string) contract.Tuple {
 			_, err := b.manager.Disable(context.Background(), []string{"edge.service"})
 			b.must(errors.Join(err, b.manager.Stop(context.Background(), "edge.service")))
 			return b.stage("2", nil, probing(address))
-		}, outcome.Applied, outcome.Off},
+		}, outcome.Applied, reason.Off},
 		"the service was down too": {func(b *testbox, address string) contract.Tuple {
 			err := b.manager.Stop(context.Background(), "edge.service")
 			b.must(err)
 			return b.stage("2", nil, probing(address))
-		}, outcome.RollbackFailed, outcome.Gate},
+		}, outcome.RollbackFailed, reason.Gate},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -76,7 +77,7 @@ func TestProbesThatFailedBefore(t *testing.T) {
 			tuple := c.act(b, address)
 			_ = b.apply()
 			r := b.ended(tuple, c.outcome, c.word)
-			if c.word == outcome.Unproved && !strings.Contains(r.Reason, address) {
+			if c.word == reason.Unproved && !strings.Contains(string(r.Reason), address) {
 				t.Errorf("%q does not name the probe", r.Reason)
 			}
 		})
@@ -109,7 +110,7 @@ func TestProbesThatRecoverCount(t *testing.T) {
 		return systemd.JobDone
 	}
 	_ = b.apply()
-	if r := b.ended(two, outcome.RolledBack, outcome.Soak); !strings.Contains(r.Reason, address) {
+	if r := b.ended(two, outcome.RolledBack, reason.Soak); !strings.Contains(string(r.Reason), address) {
 		t.Errorf("%q does not name the probe", r.Reason)
 	}
 }
@@ -156,8 +157,8 @@ func TestOwnersNo(t *testing.T) {
 			}
 			_ = b.apply()
 			if c.bad {
-				b.ended(two, outcome.RolledBack, outcome.Gate)
-			} else if r := b.ended(two, outcome.Applied, outcome.Off); !strings.Contains(r.Reason, "tidy.timer") {
+				b.ended(two, outcome.RolledBack, reason.Gate)
+			} else if r := b.ended(two, outcome.Applied, reason.Off); !strings.Contains(string(r.Reason), "tidy.timer") {
 				t.Errorf("%q does not name the unit", r.Reason)
 			}
 			if slices.Contains(b.manager.Active(), "tidy.timer") || !masked &&
@@ -180,7 +181,7 @@ func TestMaskedWhileItRuns(t *testing.T) {
 	b.must(errors.Join(os.Remove(unit), os.Symlink(os.DevNull, unit)))
 	two := b.stage("2", nil, nil)
 	b.must(b.apply())
-	b.ended(two, outcome.Applied, outcome.Off)
+	b.ended(two, outcome.Applied, reason.Off)
 	if calls := b.manager.Calls(); slices.Contains(calls, "restart edge.service") {
 		t.Errorf("%v", calls)
 	}
@@ -310,7 +311,7 @@ func TestBootRecoveryIsAlwaysArmed(t *testing.T) {
 			b.faults().Seen = look
 			_ = b.apply()
 			if bad {
-				b.ended(two, outcome.RolledBack, outcome.Gate)
+				b.ended(two, outcome.RolledBack, reason.Gate)
 			} else {
 				b.ended(two, outcome.Applied, "")
 				if got := b.manager.Links(); slices.Contains(got, "sysinit.target.wants/sluice-recover-boot.service") {
@@ -329,7 +330,7 @@ func TestToldToStopInTime(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	_ = b.applier().Run(ctx, context.Background())
-	b.ended(one, outcome.Deferred, outcome.Interrupted)
+	b.ended(one, outcome.Deferred, reason.Interrupted)
 	b.must(b.apply())
 	b.ended(one, outcome.Applied, "")
 }

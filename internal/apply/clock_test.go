@@ -2,12 +2,14 @@ package apply
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
@@ -45,19 +47,20 @@ func TestClock(t *testing.T) {
 			b.ended(two, outcome.Applied, "")
 			// One that dies in its soak does so whatever time it is.
 			three := b.stage("3", nil, endlessSoak)
-			looks := 0
+			soaks := false
 			a := applier()
+			a.Status = func(format string, _ ...any) { soaks = soaks || strings.Contains(format, "soak") }
 			a.Manager = tampering{b.manager, func(u *systemd.Unit) {
-				if looks++; looks > 4 && b.link(layout.Current) == "3" {
+				if soaks && b.link(layout.Current) == "3" {
 					u.NRestarts++
 				}
 			}}
 			_ = a.Run(context.Background(), context.Background())
-			b.ended(three, outcome.RolledBack, outcome.Soak)
+			b.ended(three, outcome.RolledBack, reason.Soak)
 			b.runs("2")
 			// What was cut is recovered, three times, and then it is enough.
 			four := b.stage("4", nil, nil)
-			for attempt := 1; attempt <= outcome.MaxAttempts; attempt++ {
+			for attempt := 1; attempt <= reason.MaxAttempts; attempt++ {
 				b.cutAt(Gating)
 				b.must(applier().Recover(context.Background(), false))
 				if r := record.Optional[contract.Result](b.state, layout.Result); r == nil || r.Attempt != attempt ||

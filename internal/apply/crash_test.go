@@ -46,6 +46,9 @@ type scenario struct {
 	// heal says that heal begins the transaction, and again after a death.
 	heal bool
 	gone bool // the component is removed
+	// variant says that it shares most steps with another. `make test` takes it only if it is bad, dies once in
+	// it, and fails no disk.
+	variant bool
 	// How many points the transaction has, and how many states deaths leave. Fewer means that something is not
 	// counted any more, such as a flush that is gone: see what, before you change this.
 	points, states int
@@ -101,19 +104,19 @@ var scenarios = []scenario{
 		b.promoted("edge.PW=" + secretA.Value())
 		b.stage("2", nil, nil)
 	}, old: "1 " + withSecretA, points: 75, states: 324},
-	{name: "data", component: "edge", prepare: func(b *testbox) {
-		b.stageOwning("1")
-		b.must(b.apply())
-		b.stageOwning("2")
-	}, old: "1", points: 62, states: 232},
-	{name: "data, bad", component: "edge", prepare: func(b *testbox) {
-		b.stageOwning("1")
-		b.must(b.apply())
-		b.stageOwning("2")
-	}, bad: true, old: "1", points: 78, states: 268},
-	{name: "back with its data", component: "edge", prepare: (*testbox).backWithData, old: "2", points: 59, states: 206},
+	{name: "data", component: "edge", prepare: (*testbox).nextOwning, old: "1", points: 76, states: 260},
+	{name: "data, bad", component: "edge", prepare: (*testbox).nextOwning, bad: true, old: "1", points: 94, states: 313},
+	{name: "data found late", component: "edge", prepare: (*testbox).lateOwning, old: "1", variant: true,
+		points: 94, states: 558},
+	{name: "data found late, bad", component: "edge", prepare: (*testbox).lateOwning, bad: true, old: "1", variant: true,
+		points: 115, states: 616},
+	{name: "data at a first install", component: "edge", prepare: (*testbox).firstOwning, variant: true,
+		points: 83, states: 293},
+	{name: "data at a first install, bad", component: "edge", prepare: (*testbox).firstOwning, bad: true, variant: true,
+		points: 95, states: 314},
+	{name: "back with its data", component: "edge", prepare: (*testbox).backWithData, old: "2", points: 67, states: 206},
 	{name: "back with its data, bad", component: "edge", prepare: (*testbox).backWithData, bad: true, old: "2",
-		points: 75, states: 245},
+		points: 85, states: 245},
 	{name: "removal", component: "edge", prepare: func(b *testbox) {
 		b.stage("1", nil, nil)
 		b.must(b.apply())
@@ -131,6 +134,9 @@ var scenarios = []scenario{
 		b.refuse()
 	}, old: "1", gone: true, points: 98, states: 220},
 }
+
+// isWhole reports whether this run tries a scenario in all ways.
+func (s scenario) isWhole() bool { return !s.variant || sample.Exhaustive() }
 
 // target is what a box ends on if the transaction is committed; "" is nothing, or what was there by
 // hand.
@@ -263,6 +269,9 @@ func (b *testbox) oneBuild() (string, error) {
 	if b.state.Open() {
 		return "", errors.New("the journal is still there")
 	}
+	if barred := b.manager.Barred(); len(barred) > 0 {
+		return "", fmt.Errorf("%q can't start", barred)
+	}
 	current, _ := os.Readlink(b.state.Path(layout.Current))
 	good, _ := os.Readlink(b.state.Path(layout.Good))
 	if current != good {
@@ -334,7 +343,7 @@ func (b *testbox) oneBuild() (string, error) {
 		return "", fmt.Errorf("enabled %v, %q wants %v", got, version, enabled)
 	}
 	got := slices.DeleteFunc(b.manager.Active(), func(u string) bool { // one is stopped by heal, the other was only queued
-		return u == trialTimer || u == sweepService || strings.HasPrefix(u, "sluice-recover@")
+		return u == trialTimer || u == fullHealService || strings.HasPrefix(u, "sluice-recover@")
 	})
 	if !slices.Equal(got, enabled) {
 		return "", fmt.Errorf("active %v, %q wants %v", got, version, enabled)
@@ -438,6 +447,9 @@ const shortStep = 23
 func TestCrash(t *testing.T) {
 	debug.SetGCPercent(400) // it makes much garbage, and time is what it needs
 	for _, s := range scenarios {
+		if s.variant && !s.bad && !sample.Exhaustive() { // the bad one goes the same way forward, and then back
+			continue
+		}
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			c := &crashes{t: t, s: s, dir: tree.InMemory(t), seen: map[string]bool{}, steps: map[step]bool{}}
@@ -457,7 +469,7 @@ func TestCrash(t *testing.T) {
 			if sample.Exhaustive() && len(c.seen) < s.states*9/10 {
 				t.Errorf("%d states, there were %d: what is not counted any more?", len(c.seen), s.states)
 			}
-			if !sample.Exhaustive() && len(c.steps) == 0 {
+			if !sample.Exhaustive() && s.isWhole() && len(c.steps) == 0 {
 				t.Error("no recovery has died")
 			}
 		})
@@ -486,6 +498,7 @@ type death struct {
 	box       *testbox
 	gone      func()
 	committed bool
+	booted    bool
 	nth       int
 	where     string
 }
@@ -528,7 +541,11 @@ func (c *crashes) recover(d death, target string, boot bool) {
 	b, gone := c.fork(d.box, &fault.Points{}, false)
 	defer gone()
 	d.where = fmt.Sprintf("%s; boot %v", d.where, boot)
-	if d.nth == 1 && !testing.Short() {
+	// A service may start before recovery does. No barrier outlives a boot, so after one only its recovery prevents that.
+	if d.booted = d.booted || boot; !d.booted {
+		b.must(b.manager.StartByItself("edge.service"))
+	}
+	if d.nth == 1 && !testing.Short() && c.s.isWhole() {
 		c.watch(b, d, func() bool { return d.committed })
 	}
 	err := b.revive(c.s, boot)
@@ -561,7 +578,7 @@ func (c *crashes) watch(b *testbox, last death, committed func() bool) {
 			}
 			c.steps[at] = true
 		}
-		d := death{committed: committed(), nth: last.nth + 1,
+		d := death{committed: committed(), booted: last.booted, nth: last.nth + 1,
 			where: strings.TrimPrefix(fmt.Sprintf("%s; died at %d, %s %s", last.where, n, op, filepath.Base(object)), "; ")}
 		state := fmt.Sprintf("%x %v", b.picture(), d.committed)
 		if c.seen[state] {

@@ -8,6 +8,7 @@ import (
 
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/test/fault"
 	"sluice/test/tree"
 )
@@ -58,7 +59,7 @@ func TestDamagedRecords(t *testing.T) {
 				three := b.stage("3", nil, nil)
 				b.manager.OnStart = b.failsOn("3")
 				_ = b.apply()
-				b.ended(three, outcome.RolledBack, outcome.Gate)
+				b.ended(three, outcome.RolledBack, reason.Gate)
 				b.runs("2")
 			})
 		}
@@ -79,7 +80,7 @@ func TestDamagedAppliedStillGoesBack(t *testing.T) {
 			b.must(os.WriteFile(b.state.Path(layout.Applied), change(data), 0o644))
 			b.manager.OnStart = b.failsOn("2")
 			_ = b.apply()
-			b.ended(two, outcome.RolledBack, outcome.Gate)
+			b.ended(two, outcome.RolledBack, reason.Gate)
 			b.runs("1")
 		})
 	}

@@ -15,16 +15,20 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
 
-const owned = "/var/lib/edge"
+const (
+	owned      = "/var/lib/edge"
+	owningUnit = "[Service]\nExecStart=/x\nStateDirectory=edge\n[Install]\nWantedBy=multi-user.target\n"
+)
 
 // stageOwning stages a build whose service owns a folder, and whose data goes back with it.
 func (b *testbox) stageOwning(version string) contract.Tuple {
-	return b.stage(version, map[string]string{"units/edge.service": "[Service]\nExecStart=/x\nStateDirectory=edge\n" +
-		"[Install]\nWantedBy=multi-user.target\n"}, func(m *contract.Manifest) { m.Data.Kept = true })
+	return b.stage(version, map[string]string{"units/edge.service": owningUnit},
+		func(m *contract.Manifest) { m.Data.Kept = true })
 }
 
 // goBack stages a build that ran before, whose data goes back with it.
@@ -35,6 +39,33 @@ func (b *testbox) goBack(version string, from contract.Version) contract.Tuple {
 	staged.WithData = []contract.Version{from}
 	b.must(plain.Save(layout.StagedRecord, *staged))
 	return tuple
+}
+
+// nextOwning leaves a roll from 1 to 2.
+func (b *testbox) nextOwning() {
+	b.stageOwning("1")
+	b.must(b.apply())
+	b.stageOwning("2")
+}
+
+// firstOwning leaves a first install, which finds the data of an earlier one.
+func (b *testbox) firstOwning() {
+	b.writeFile(owned+"/db", "0")
+	b.writeFile(foundMark, "")
+	b.stageOwning("1")
+}
+
+// foundMark says that the box had data of version 0 before its first install.
+const foundMark = "/var/found"
+
+// lateOwning leaves a roll from 1 to 2, whose data is found only once a fragment of 2 has made the link to it.
+func (b *testbox) lateOwning() {
+	b.stage("1", nil, nil)
+	b.must(b.apply())
+	b.writeFile("/var/disk/edge/db", "1")
+	b.stage("2", map[string]string{"units/edge.service": owningUnit,
+		"tmpfiles.d/edge.conf": "L " + owned + " - - - - ../disk/edge\n",
+	}, func(m *contract.Manifest) { m.Data.Kept = true })
 }
 
 func (b *testbox) backWithData() {
@@ -48,7 +79,9 @@ func (b *testbox) backWithData() {
 
 // ownData judges that the data is that of a build.
 func (b *testbox) ownData(version string) error {
-	if _, err := os.Stat(b.root.Join(owned)); err != nil || version == "" {
+	if version == "" && exists(b.root.Join(foundMark)) {
+		version = "0"
+	} else if _, err := os.Stat(b.root.Join(owned)); err != nil || version == "" {
 		return nil // nothing owns any, or it stays when its component goes
 	}
 	data, err := os.ReadFile(b.root.Join(owned + "/db"))
@@ -113,7 +146,7 @@ func TestDataGoesBack(t *testing.T) {
 	if err := b.apply(); outcome.Exit(err) != outcome.ExitFailed {
 		t.Error(err)
 	}
-	b.ended(two, outcome.RolledBack, outcome.Gate)
+	b.ended(two, outcome.RolledBack, reason.Gate)
 	b.runs("1")
 	b.must(b.ownData("1"))
 	newer, err := filepath.Glob(b.root.Join(backup.Holder(owned) + "/*/db"))
@@ -167,10 +200,10 @@ func TestRollbackWithoutACopy(t *testing.T) {
 	for name, row := range map[string]struct {
 		from string
 		want outcome.Outcome
-		word outcome.Word
+		word reason.Code
 		runs string
 	}{
-		"it goes back":      {"2", outcome.Refused, outcome.Data, "2"},
+		"it goes back":      {"2", outcome.Refused, reason.Data, "2"},
 		"it comes from 0.9": {"3", outcome.Applied, "", "1"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -196,7 +229,7 @@ func TestDataThatCantBeKept(t *testing.T) {
 	for name, row := range map[string]struct {
 		prepare func(*testbox)
 		ends    outcome.Outcome
-		word    outcome.Word
+		word    reason.Code
 		text    string
 	}{
 		"no room": {func(b *testbox) {
@@ -206,18 +239,18 @@ func TestDataThatCantBeKept(t *testing.T) {
 				}
 				return nil
 			}
-		}, outcome.Deferred, outcome.NoSpace, "no space left"},
+		}, outcome.Deferred, reason.NoSpace, "no space left"},
 		"a file in its place": {func(b *testbox) {
 			b.must(os.Rename(b.root.Join(owned), b.root.Join(owned+"-old")))
 			b.must(os.WriteFile(b.root.Join(owned), nil, 0o644))
-		}, outcome.Deferred, outcome.Data, `"/var/lib/edge" is no folder`},
+		}, outcome.Deferred, reason.Data, `"/var/lib/edge" is no folder`},
 		"others can change what is above it": {func(b *testbox) {
 			b.must(os.Chmod(b.root.Join("/var/lib"), 0o777))
-		}, outcome.Deferred, outcome.Data, `others than root can write to "/var/lib"`},
+		}, outcome.Deferred, reason.Data, `others than root can write to "/var/lib"`},
 		"somebody else uses it": {func(b *testbox) {
 			b.must(os.WriteFile(b.root.Join("/etc/systemd/system/other.service"),
 				[]byte("[Service]\nStateDirectory=edge\n"), 0o644))
-		}, outcome.Refused, outcome.ForeignFile, "because other.service uses it, too"},
+		}, outcome.Refused, reason.ForeignFile, "because other.service uses it, too"},
 		"another component keeps a folder in it": {func(b *testbox) {
 			other := record.State{Root: b.root, Name: "other"}
 			m := contract.Manifest{Component: "other", Version: "1", Platform: contract.Here(), Files: []contract.File{},
@@ -225,7 +258,7 @@ func TestDataThatCantBeKept(t *testing.T) {
 			b.must(os.MkdirAll(other.Set("1"), 0o755))
 			b.must(os.WriteFile(filepath.Join(other.Set("1"), contract.ManifestName), m.Encode(), 0o644))
 			b.must(os.Symlink("sets/1", other.Path(layout.Good)))
-		}, outcome.Refused, outcome.ForeignFile, "because component other uses it, too"},
+		}, outcome.Refused, reason.ForeignFile, "because component other uses it, too"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -236,7 +269,7 @@ func TestDataThatCantBeKept(t *testing.T) {
 			if err := b.apply(); err == nil {
 				t.Error("it was applied")
 			}
-			if r := b.ended(two, row.ends, row.word); !strings.Contains(r.Reason, row.text) {
+			if r := b.ended(two, row.ends, row.word); !strings.Contains(string(r.Reason), row.text) {
 				t.Errorf("the reason is %q, without %q", r.Reason, row.text)
 			}
 			b.runs("1")
@@ -276,12 +309,10 @@ func TestAdoptedDataGoesBack(t *testing.T) {
 	if kept() != 2 {
 		t.Errorf("%d copies are left", kept())
 	}
-	old := backup.Name("0.9", time.Now().Add(-backup.Age-time.Hour))
+	old := backup.Name("0.9", time.Now().Add(-contract.DataRetention-time.Hour))
 	b.must(os.Mkdir(filepath.Join(b.root.Join(backup.Holder(owned)), old), 0o755))
 	b.must(b.applier().Heal(t.Context(), false))
-	m, _, err := record.Manifest(b.state.Path(layout.Good))
-	b.must(err)
-	if told, _, err := Copies(b.state, m, b.state.Path(layout.Good)); err != nil || kept() != 2 || len(told) != 2 {
+	if told, _, err := ListCopies(b.root); err != nil || kept() != 2 || len(told["edge"]) != 2 {
 		t.Errorf("%d copies are left, one of them is old; told are %v, %v", kept(), told, err)
 	}
 }
@@ -301,7 +332,8 @@ func TestOldCopiesBehindASpecifierGo(t *testing.T) {
 	b.stage("1", map[string]string{"units/edge.service": "[Service]\nExecStart=/x\nStateDirectory=%p\n[Install]\n" +
 		"WantedBy=multi-user.target\n"}, func(m *contract.Manifest) { m.Data.Kept = true })
 	b.must(b.apply())
-	old := filepath.Join(b.root.Join(backup.Holder(owned)), backup.Name("0.9", time.Now().Add(-backup.Age-time.Hour)))
+	old := filepath.Join(b.root.Join(backup.Holder(owned)),
+		backup.Name("0.9", time.Now().Add(-contract.DataRetention-time.Hour)))
 	b.must(os.MkdirAll(old, 0o755))
 	a := b.applier()
 	a.Manager = resolving{a.Manager}

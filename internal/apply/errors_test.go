@@ -13,6 +13,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/test/fault"
 	"sluice/test/sample"
@@ -29,15 +30,18 @@ import (
 func TestDiskErrors(t *testing.T) {
 	ways := []struct {
 		errno   unix.Errno
-		word    outcome.Word
+		word    reason.Code
 		lasting bool
 	}{
-		{unix.ENOSPC, outcome.NoSpace, false},
-		{unix.ENOSPC, outcome.NoSpace, true},
-		{unix.EIO, outcome.IO, false},
-		{unix.EROFS, outcome.IO, true},
+		{unix.ENOSPC, reason.NoSpace, false},
+		{unix.ENOSPC, reason.NoSpace, true},
+		{unix.EIO, reason.IO, false},
+		{unix.EROFS, reason.IO, true},
 	}
 	for i, s := range scenarios {
+		if !s.isWhole() {
+			continue
+		}
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			c := &crashes{t: t, s: s, dir: tree.InMemory(t)}
@@ -65,7 +69,7 @@ func TestDiskErrors(t *testing.T) {
 	}
 }
 
-func (c *crashes) diskError(base *testbox, n int, errno unix.Errno, word outcome.Word, lasting bool) {
+func (c *crashes) diskError(base *testbox, n int, errno unix.Errno, word reason.Code, lasting bool) {
 	points := &fault.Points{}
 	where, broken, at := "", false, 0
 	points.Refuse = func(op, object string) error {
@@ -93,8 +97,8 @@ func (c *crashes) diskError(base *testbox, n int, errno unix.Errno, word outcome
 	wasOpen := b.state.Open()
 	if r := record.Optional[contract.Result](b.state, layout.Result); !wasOpen && r != nil &&
 		string(r.Version) == target && !c.s.heal {
-		blamed := r.Word() == word || c.s.bad && r.Word() == outcome.Gate
-		if r.Outcome != outcome.Applied && !blamed || r.Terminal("") && !(c.s.bad && r.Word() == outcome.Gate) {
+		blamed := r.Reason.Code() == word || c.s.bad && r.Reason.Code() == reason.Gate
+		if r.Outcome != outcome.Applied && !blamed || r.Terminal("") && !(c.s.bad && r.Reason.Code() == reason.Gate) {
 			c.judge(fmt.Errorf("it ended as %s: %s", r.Outcome, r.Reason), "%s", what)
 		}
 	}

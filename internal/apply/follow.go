@@ -3,10 +3,9 @@ package apply
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"sluice/internal/config"
-	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/systemd"
 )
 
@@ -15,7 +14,7 @@ const healService = "sluice-heal-urgent.service"
 
 // follow has heal do what the box's new setup asks for, while the journal is open: a crash repeats
 // it. What can't be done now, heal does in its own time. It returns the reason, if there is one.
-func (r *roll) follow(ctx context.Context) (reason string) {
+func (r *roll) follow(ctx context.Context) reason.Reason {
 	before := r.Box
 	box, err := config.LoadBox(r.State.Root)
 	if err == nil && box != before && !r.boot { // which it reads when it starts
@@ -32,7 +31,7 @@ func (r *roll) follow(ctx context.Context) (reason string) {
 		err = errors.Join(err, systemd.Done("starting", healService, jobs[healService], rerr))
 	}
 	if err != nil {
-		return fmt.Sprintf("; %s: %s", outcome.Arm, err)
+		return reason.Of(reason.Arm, "%s", err)
 	}
-	return ""
+	return reason.Reason{}
 }

@@ -9,12 +9,14 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 )
 
@@ -25,23 +27,32 @@ var elsewhere = []string{"/run/systemd/system", "/usr/local/lib/systemd/system",
 
 // refuseForeign refuses to touch what is not ours: a target path that exists
 // and that no set of ours accounts for, or a unit name that comes from
-// elsewhere. The caller holds host.lock.
+// elsewhere. For what belongs to a component that is to go, the roll waits. The caller holds host.lock.
 func (r *roll) refuseForeign(ctx context.Context) error {
+	leavers, leaversErr := r.findLeavers() // first: one that ends in between has no claims any more
 	others, err := r.claims()
-	if err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+	if err := errors.Join(leaversErr, err); err != nil {
+		return outcome.Defer(reason.IO, "%w", err)
 	}
+	var wait error
 	for _, f := range r.target.Manifest.Files {
 		target := node.Target(f.Path)
 		if target == "" {
 			continue
 		}
 		if other, taken := others[target]; taken {
-			return outcome.Refuse(outcome.ForeignFile, "%q belongs to component %s", target, other)
+			i := slices.IndexFunc(leavers, func(l leaver) bool { return l.Name == other })
+			if i < 0 {
+				return outcome.Refuse(reason.ForeignFile, "%q belongs to component %s", target, other)
+			}
+			if wait == nil {
+				wait = r.replacing(leavers[i], strconv.Quote(target))
+			}
+			continue
 		}
 		if old, ours := r.good.Manifest.File(f.Path); ours {
 			if err := r.keepDrift(target, old); err != nil {
-				return outcome.Defer(outcome.IO, "%w", err)
+				return outcome.Defer(reason.IO, "%w", err)
 			}
 			continue
 		}
@@ -49,8 +60,9 @@ func (r *roll) refuseForeign(ctx context.Context) error {
 			slices.Contains([]string{"/", string(layout.SystemdUnits)}, path.Join("/", path.Dir(alias))) {
 			continue // enabling the good build made it an alias
 		}
-		if _, err := os.Lstat(r.State.Root.Join(target)); !errors.Is(err, fs.ErrNotExist) && !r.adopts(target) {
-			return outcome.Refuse(outcome.ForeignFile,
+		if _, err := os.Lstat(r.State.Root.Join(target)); !errors.Is(err, fs.ErrNotExist) && !r.adopts(target) &&
+			!r.reclaims(f) {
+			return outcome.Refuse(reason.ForeignFile,
 				"%q exists, and no build of %s put it there: move it away, or let the first roll take it over with SLUICE_ADOPT, "+
 					"in %q", target, r.State.Name, r.State.Path(layout.ComponentConf))
 		}
@@ -60,13 +72,16 @@ func (r *roll) refuseForeign(ctx context.Context) error {
 			}
 		}
 	}
-	return nil
+	if wait != nil {
+		return wait
+	}
+	return r.awaitPorts(leavers)
 }
 
 func (r *roll) refuseUnit(ctx context.Context, name string) error {
 	for _, dir := range elsewhere {
 		if at := path.Join(dir, name); exists(r.State.Root.Join(at)) && !r.adopts(at) {
-			return outcome.Refuse(outcome.ForeignFile, "unit %q is there already, as %q", name, at)
+			return outcome.Refuse(reason.ForeignFile, "unit %q is there already, as %q", name, at)
 		}
 	}
 	if strings.Contains(name, "@.") {
@@ -74,11 +89,11 @@ func (r *roll) refuseUnit(ctx context.Context, name string) error {
 	}
 	u, err := r.Manager.Unit(ctx, name)
 	if err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	if u.LoadState != "not-found" && u.FragmentPath != "" &&
 		u.FragmentPath != path.Join(string(layout.SystemdUnits), name) && !r.adopts(u.FragmentPath) {
-		return outcome.Refuse(outcome.ForeignFile, "unit %q is loaded already, from %q", name, u.FragmentPath)
+		return outcome.Refuse(reason.ForeignFile, "unit %q is loaded already, from %q", name, u.FragmentPath)
 	}
 	return nil
 }
@@ -91,21 +106,20 @@ func exists(path string) bool {
 // claims returns the target paths that the good set, or the open roll, of
 // another component accounts for.
 func (r *roll) claims() (map[string]contract.Component, error) {
-	names, err := record.Components(r.State.Root)
+	others, err := r.State.Others()
 	if err != nil {
 		return nil, err
 	}
 	out := map[string]contract.Component{}
-	for _, name := range names {
-		if name == r.State.Name {
-			continue
-		}
-		other := record.State{Root: r.State.Root, Disk: r.State.Disk, Name: name}
+	for _, other := range others {
 		var builds []contract.Build
 		if a, ok, err := record.Load[contract.Applied](other, layout.Applied); ok && err == nil {
 			builds = append(builds, a.Build)
 		}
 		if j, ok, err := record.Load[contract.Journal](other, layout.Journal); ok && err == nil {
+			if j.Phase == Removed { // its files are gone, and its sets are going
+				continue
+			}
 			builds = append(builds, j.Target)
 			if j.Good != nil { // it may come back
 				builds = append(builds, *j.Good)
@@ -114,12 +128,12 @@ func (r *roll) claims() (map[string]contract.Component, error) {
 		for _, b := range builds {
 			m, _, err := record.Manifest(other.Set(b.Version))
 			if err != nil {
-				r.report(fmt.Errorf("component %s: %w, ignoring what it claims", name, err))
+				r.report(fmt.Errorf("component %s: %w, ignoring what it claims", other.Name, err))
 				continue
 			}
 			for _, f := range m.Files {
 				if target := node.Target(f.Path); target != "" {
-					out[target] = name
+					out[target] = other.Name
 				}
 			}
 		}

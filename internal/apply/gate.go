@@ -18,6 +18,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/systemd"
 	"sluice/internal/unit"
 )
@@ -58,11 +59,21 @@ type fatal struct{ error }
 func (f fatal) Unwrap() error { return f.error }
 
 // worldly is a finding that says nothing about the build: a unit that it needs is down,
-// or somebody has stopped it. Its word is the one that the promote is tried again with.
+// or somebody has stopped it. Its code is the one that the promote is tried again with.
 type worldly struct {
-	word outcome.Word
+	code reason.Code
 	error
 }
+
+// A failedProbe is a probe of a component that has failed, and is not excused.
+type failedProbe struct {
+	probe contract.Probe
+	of    contract.Component
+	err   error
+}
+
+func (f failedProbe) Error() string { return fmt.Sprintf("probe %s: %s", f.probe, f.err) }
+func (f failedProbe) Unwrap() error { return f.err }
 
 // down is a unit that is not up, and may come up yet.
 type down struct{ systemd.Unit }
@@ -79,7 +90,7 @@ func (r *roll) newJudge(b node.Build) *judge {
 func (r *roll) judge(ctx context.Context, b, other node.Build, jobs map[string]string) error {
 	j := r.newJudge(b)
 	if j.jobs = jobs; r.Manager.Live() {
-		j.units = r.maker().Restarts(b, other)
+		j.units = r.withoutStrays(ctx, b.Manifest, r.maker().Restarts(b, other))
 	} else {
 		r.Log.Info("not judged: units", "component", r.State.Name)
 	}
@@ -107,11 +118,11 @@ func (r *roll) judge(ctx context.Context, b, other node.Build, jobs map[string]s
 	}
 	for _, d := range append([]*judge{j}, j.leaning...) {
 		if err := systemd.CheckVersion(ctx, d.Manager, d.build.Manifest, d.State.Path(layout.Current)); err != nil {
-			word := outcome.Gate
+			code := reason.Gate
 			if outcome.Exit(err) == outcome.ExitDeferred { // it could not be run: that says nothing about the build
-				word = wordOf(err, outcome.Interrupted)
+				code = codeOf(err, reason.Interrupted)
 			}
-			return outcome.Rollback(word, "run through current: %w", d.told(err))
+			return outcome.Rollback(code, "run through current: %w", d.told(err))
 		}
 	}
 	if r.journal.Phase == Gating && r.Manager.Live() {
@@ -129,7 +140,7 @@ func (r *roll) judge(ctx context.Context, b, other node.Build, jobs map[string]s
 	}
 	if r.journal.Phase == Gating { // what is left did decide nothing, and is told
 		r.journal.Failing = slices.DeleteFunc(r.journal.Failing, func(failing string) bool {
-			return !b.Manifest.Ships(failing) && (j.passed[failing] ||
+			return !b.Manifest.Ships(failing) && !isRevived(failing) && (j.passed[failing] ||
 				!slices.ContainsFunc(b.Manifest.Gate.Probes, func(p contract.Probe) bool {
 					return p.String() == failing
 				}))
@@ -153,14 +164,14 @@ func (j *judge) pass(ctx context.Context, window time.Duration, wake <-chan stru
 		}
 		var f fatal
 		if errors.As(err, &f) || errors.Is(err, systemd.ErrAway) {
-			return nil, outcome.Rollback(wordOf(err, outcome.Gate), "%w", err)
+			return nil, outcome.Rollback(codeOf(err, reason.Gate), "%w", err)
 		}
 		if first && newest > 0 {
 			deadline = deadline.Add(-min(systemd.Since(newest), window))
 		}
 		left := time.Until(deadline)
 		if left <= 0 {
-			return nil, outcome.Rollback(outcome.Gate, "not within %s: %w", window, j.explained(ctx, err, units))
+			return nil, outcome.Rollback(reason.Gate, "not within %s: %w", window, j.explained(ctx, err, units))
 		}
 		j.Status("%s %s: gate, %s left: %s", j.State.Name, j.build.Manifest.Version, left.Round(time.Second), err)
 		if err := pause(ctx, min(seldom(lookEvery, time.Since(begun)), left), wake); err != nil {
@@ -220,7 +231,7 @@ func (j *judge) inTime(units map[string]systemd.Unit, window time.Duration) erro
 			continue
 		}
 		if took := time.Duration(u.ActiveEnter-u.MainStart) * time.Microsecond; took > window {
-			return outcome.Rollback(outcome.Gate, "not within %s: %s took %s to come up", window, u.Name,
+			return outcome.Rollback(reason.Gate, "not within %s: %s took %s to come up", window, u.Name,
 				took.Round(time.Millisecond))
 		}
 	}
@@ -253,19 +264,19 @@ func (j *judge) soak(ctx context.Context, window time.Duration, wake <-chan stru
 			// A oneshot may have its next turn meanwhile; how that ends counts as ever.
 			if is, known := units[name]; known && was.Type != "oneshot" && !sameLife(was, is) && !(idle(was) || idle(is)) {
 				if stopped(was, is) {
-					return outcome.Rollback(outcome.Interrupted, "%s was stopped or restarted while it was judged, "+
+					return outcome.Rollback(reason.Interrupted, "%s was stopped or restarted while it was judged, "+
 						"by somebody or with a unit that it needs", name)
 				}
-				return outcome.Rollback(outcome.Soak, "%w", j.logged(ctx, was, "%s did not stay up: %s", name,
+				return outcome.Rollback(reason.Soak, "%w", j.logged(ctx, was, "%s did not stay up: %s", name,
 					j.died(ctx, is).Ended()))
 			}
 		}
 		if err != nil {
-			return outcome.Rollback(wordOf(err, outcome.Soak), "%w", err)
+			return outcome.Rollback(codeOf(err, reason.Soak), "%w", err)
 		}
 		if time.Since(j.asked) >= probeEvery {
 			if err := j.probes(ctx, (*judge).askStubbornly); err != nil {
-				return outcome.Rollback(outcome.Soak, "%w", j.unanswered(ctx, err, units))
+				return outcome.Rollback(reason.Soak, "%w", j.unanswered(ctx, err, units))
 			}
 		}
 		left := time.Until(end)
@@ -312,11 +323,16 @@ func (l logged) Unwrap() error { return l.error }
 // logged adds the last lines of a unit to a finding, or why there are none.
 func (j *judge) logged(ctx context.Context, u systemd.Unit, format string, args ...any) error {
 	found := fmt.Errorf(format, args...)
+	// Without words of the manager, the program itself has chosen such an exit status.
+	if failure := j.Manager.SetupFailure(ctx, u); len(failure.Said) > 0 {
+		found = fmt.Errorf("%w: %s", found, failure)
+	}
 	if j.Box.LogLines == 0 { // the owner of the box keeps them
 		return found
 	}
 	u.Began = min(u.Began, uint64(j.begun.UnixMicro())) // what earlier lives have said counts, too
-	lines, err := j.keepLog(ctx, u)
+	lines, err := j.tail(ctx, u)
+	j.saveLogs(unitLog{u.Name, lines, err})
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w; its log can't be read: %s", found, err)
@@ -324,31 +340,6 @@ func (j *judge) logged(ctx context.Context, u systemd.Unit, format string, args 
 		return fmt.Errorf("%w; it logged nothing", found)
 	}
 	return logged{found, fmt.Sprintf("last lines of %s: %s", u.Name, last(lines, j.Box.LogLines))}
-}
-
-// failedLines is how many lines of a service that failed the operator can read.
-const failedLines = 200
-
-// keepLog keeps the end of a unit's log for the operator, and returns it. If there is none, it keeps that: nobody
-// should take the log of an earlier failure for this one's.
-func (a *Applier) keepLog(ctx context.Context, u systemd.Unit) (string, error) {
-	lines, err := a.Manager.Tail(ctx, u, failedLines)
-	kept := lines
-	switch {
-	case err != nil:
-		kept = "(its log can't be read: " + err.Error() + ")"
-	case lines == "":
-		kept = "(it logged nothing)"
-	}
-	head := fmt.Sprintf("%s, at %s:\n", u.Name, contract.At(a.Now()).Format(time.RFC3339))
-	if over := len(head) + len(kept) + 1 - contract.MaxLog; over > 0 {
-		kept = strings.ToValidUTF8(kept[over:], "")
-	}
-	// No part of the roll: without it all goes on, also on a full disk.
-	if err := (&durable.Disk{}).WriteFile(a.State.Path(layout.FailedLog), []byte(head+kept+"\n"), 0o640); err != nil {
-		a.Log.Warn(err.Error(), "component", a.State.Name)
-	}
-	return lines, err
 }
 
 // last returns the last n lines of a text as one.
@@ -364,7 +355,7 @@ func last(text string, n int) string {
 // hear takes note of the lines that come with the reason why a build was left.
 func (r *roll) hear(why error) {
 	var l logged
-	if errors.As(why, &l) {
+	if errors.As(why, &l) && !slices.Contains(r.lines, l.lines) { // both builds may fail in the same way
 		r.lines = append(r.lines, l.lines)
 	}
 }
@@ -415,7 +406,7 @@ func (j *judge) unit(ctx context.Context, u systemd.Unit) error {
 		return fatal{j.logged(ctx, u, "%s: %s", u.Name, u.Ended())}
 	}
 	if j.jobs[u.Name] == systemd.JobDependency {
-		return fatal{worldly{outcome.Dependency, fmt.Errorf("%s was not started: %s", u.Name, j.missing(ctx, u))}}
+		return fatal{worldly{reason.Dependency, fmt.Errorf("%s was not started: %s", u.Name, j.missing(ctx, u))}}
 	}
 	if idle(u) {
 		return nil
@@ -542,8 +533,8 @@ func (j *judge) probes(ctx context.Context, ask func(*judge, context.Context, co
 		err := ask(j, ctx, p)
 		if err == nil {
 			j.passed[p.String()] = true // from now on it counts
-		} else if j.passed[p.String()] || !j.excused(p) {
-			return fmt.Errorf("probe %s: %w", p, err)
+		} else if j.passed[p.String()] || !j.excused(p, err) {
+			return failedProbe{p, j.State.Name, err}
 		}
 	}
 	return nil
@@ -567,14 +558,4 @@ func (j *judge) askStubbornly(ctx context.Context, p contract.Probe) (err error)
 		}
 	}
 	return err
-}
-
-func (j *judge) exec(ctx context.Context, p contract.Probe) error {
-	argv := append([]string{filepath.Join(j.State.Path(layout.Current), filepath.FromSlash(p.Exec[0]))}, p.Exec[1:]...)
-	out, err := j.Manager.Run(ctx, systemd.Command{Argv: argv, Profile: systemd.Loopbound, Timeout: execTime,
-		Output: execOutput})
-	if err != nil {
-		return err
-	}
-	return out.Err()
 }

@@ -10,6 +10,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 	"sluice/test/recorder"
@@ -57,7 +58,7 @@ func TestExecutable(t *testing.T) {
 
 // A service that is up and gives a wrong answer has said why in its log, if anywhere.
 func TestWrongAnswerHasItsLog(t *testing.T) {
-	for word, good := range map[outcome.Word]int{outcome.Gate: 0, outcome.Soak: 1} {
+	for word, good := range map[reason.Code]int{reason.Gate: 0, reason.Soak: 1} {
 		t.Run(string(word), func(t *testing.T) {
 			b := newBox(t)
 			b.stage("1", nil, nil)
@@ -76,8 +77,9 @@ func TestWrongAnswerHasItsLog(t *testing.T) {
 			}
 			_ = b.apply()
 			r := b.ended(two, outcome.RolledBack, word)
-			if said := b.state.Told(r).Reason; !strings.Contains(said, "not found") || strings.Contains(r.Reason, "log of") ||
-				!strings.Contains(said, "last lines of edge.service: log of edge.service") {
+			if said := b.state.Told(r).Reason; !strings.Contains(string(said), "not found") ||
+				strings.Contains(string(r.Reason), "log of") ||
+				!strings.Contains(string(said), "last lines of edge.service: log of edge.service") {
 				t.Errorf("it says %q", said)
 			}
 		})
@@ -113,12 +115,12 @@ func TestFlapping(t *testing.T) {
 	for name, c := range map[string]struct {
 		lines string
 		probe bool // that only fails while the service is up
-		word  outcome.Word
+		word  reason.Code
 		keeps string
 	}{
-		"in the soak":     {"cannot open db", false, outcome.Soak, "cannot open db"},
-		"at the gate":     {"cannot open db", true, outcome.Gate, "cannot open db"},
-		"it says nothing": {"", false, outcome.Soak, "(it logged nothing)"},
+		"in the soak":     {"cannot open db", false, reason.Soak, "cannot open db"},
+		"at the gate":     {"cannot open db", true, reason.Gate, "cannot open db"},
+		"it says nothing": {"", false, reason.Soak, "(it logged nothing)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -135,7 +137,7 @@ func TestFlapping(t *testing.T) {
 			a.Manager = &flapping{Manager: b.manager, lines: c.lines}
 			_ = a.Run(t.Context(), t.Context())
 			r := b.ended(two, outcome.RolledBack, c.word)
-			if !strings.Contains(r.Reason, "it ended with exit status 3") {
+			if !strings.Contains(string(r.Reason), "it ended with exit status 3") {
 				t.Error(r.Reason)
 			}
 			kept, err := os.ReadFile(failed)

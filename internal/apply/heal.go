@@ -19,6 +19,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
@@ -42,6 +43,11 @@ func Folders(ctx context.Context, root layout.Root, manager systemd.Manager, log
 			log.Warn("a folder was not as it has to be: put right", "folder", root.Path(row.Place, string(name)), "was", wrong)
 			if row.Place == layout.Data {
 				errs = append(errs, Restart(ctx, manager, FetchService))
+			}
+			for _, step := range layout.Steps { // its path unit may still watch the old folder: see rearm
+				if filepath.Dir(string(step.Marker)) == string(row.Place) {
+					errs = append(errs, Restart(ctx, manager, step.PathUnit(string(name))))
+				}
 			}
 		}
 	}
@@ -114,7 +120,8 @@ func (a *Applier) sweep(ctx context.Context) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return errors.Join(err, a.unwatch(ctx, false), a.State.Clear(), a.State.Disk.RemoveTree(a.State.Path(layout.DataOf)))
+	return errors.Join(err, a.unwatch(ctx, false), a.pruneData(ctx), a.State.Clear(),
+		a.State.Disk.RemoveTree(a.State.Path(layout.DataOf)))
 }
 
 // review is the part of Heal that takes its time. The caller holds the lock.
@@ -187,7 +194,7 @@ func (a *Applier) rearm(ctx context.Context) error {
 	}
 	var errs []error
 	for _, step := range layout.Steps {
-		path := fmt.Sprintf("sluice-%s@%s.path", step, a.State.Name)
+		path := step.PathUnit(string(a.State.Name))
 		u, err := a.Manager.Unit(ctx, path)
 		if err != nil {
 			return err
@@ -202,12 +209,18 @@ func (a *Applier) rearm(ctx context.Context) error {
 			}
 			errs = append(errs, err)
 		}
+		// A folder that is removed while a service has a file open below it sends no IN_DELETE_SELF until that is closed.
+		// The path unit then watches a folder that is gone, and never sees the marker in the new one.
+		if u.SubState == "waiting" && exists(a.State.Path(step.Marker)) {
+			a.Log.Warn("a path unit does not see its marker: restarting it", "component", a.State.Name, "unit", path)
+			errs = append(errs, Restart(ctx, a.Manager, path))
+		}
 		if u.Active() {
 			continue
 		}
 		a.Log.Warn("a path unit does not watch: starting it", "component", a.State.Name, "unit", path, "state", u.ActiveState)
 		// says nothing if it is not loaded
-		_ = a.Manager.ResetFailed(ctx, fmt.Sprintf("sluice-%s@%s.service", step, a.State.Name))
+		_ = a.Manager.ResetFailed(ctx, step.Service(string(a.State.Name)))
 		_ = a.Manager.ResetFailed(ctx, path)
 		errs = append(errs, a.Manager.Start(ctx, path))
 	}
@@ -225,22 +238,7 @@ func (a *Applier) rearm(ctx context.Context) error {
 // revisit has apply look again if values have changed since it did. It needs no lock: whoever holds it
 // may have read the old ones.
 func (a *Applier) revisit(retry bool) error {
-	conf, err := config.LoadComponent(a.State.Root, a.State.Name)
-	if err != nil || a.mayRevalue() != nil {
-		return nil
-	}
-	a.conf = conf
-	in, _ := a.State.Known(nil)
-	in.Config = conf.Digest
-	var good contract.Digest
-	if in.Applied != nil {
-		good, _ = a.values(in.Applied.Build) // apply tells what is wrong with them
-	}
-	staged := record.Optional[contract.Staged](a.State, layout.StagedRecord)
-	if staged != nil {
-		staged.Values, _ = a.values(staged.Build)
-	}
-	if !decide.Revisit(in, good, staged, retry) {
+	if due, _ := a.State.Revisit(a.Now(), retry); !due {
 		return nil
 	}
 	return intake.Raise(a.State.Path(layout.Staged))
@@ -261,6 +259,12 @@ func (a *Applier) ask(ctx context.Context) error {
 func (a *Applier) remind() error {
 	staged := record.Optional[contract.Staged](a.State, layout.StagedRecord)
 	if staged == nil || config.MayRoll(a.State.Root, a.State.Name, staged.Urgent, a.Now()) != nil {
+		return nil
+	}
+	// A release that needs the store would use up its tries during an outage. fetch asks for it when the store is back.
+	last := record.Optional[contract.Result](a.State, layout.Result)
+	if last != nil && last.Tuple.Equal(staged.Tuple) && last.Outcome == outcome.RolledBack &&
+		last.Reason.Code() == reason.Store {
 		return nil
 	}
 	if why, err := a.outdated(staged); why != "" || err != nil { // apply has told of it
@@ -297,6 +301,8 @@ func (a *Applier) tidy() error {
 	}
 	// Cut before its journal was open, a roll leaves what it kept for going back.
 	errs = append(errs, a.State.Disk.Remove(a.State.Path(layout.Reserve)))
+	// An older pipeline that has recovered a roll does not know this file.
+	errs = append(errs, a.State.Disk.Remove(a.State.Path(layout.SpareJournal)))
 	back := contract.BeforeSluice // a first roll's way
 	if applied := record.Optional[contract.Applied](a.State, layout.Applied); applied != nil {
 		back = applied.Version

@@ -11,6 +11,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/decide"
+	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/record"
@@ -142,4 +143,27 @@ func (r recovery) Unit(ctx context.Context, name string) (systemd.Unit, error) {
 		u.ActiveState, u.Left = r.state, r.left
 	}
 	return u, err
+}
+
+// A path unit that waits although its marker is there watches a folder that was lost.
+func TestHealRestartsAPathUnitThatMissesItsMarker(t *testing.T) {
+	const path = "sluice-apply@edge.path"
+	for _, raised := range []bool{false, true} {
+		b := newBox(t)
+		b.stage("1", nil, nil)
+		b.must(b.apply())
+		if raised {
+			b.must(intake.Raise(b.state.Path(layout.Staged)))
+		}
+		a := b.applier()
+		a.Manager = tampering{b.manager, func(u *systemd.Unit) {
+			if u.Name == path {
+				u.LoadState, u.UnitFileState, u.ActiveState, u.SubState = "loaded", "enabled", "active", "waiting"
+			}
+		}}
+		b.must(a.Heal(t.Context(), true))
+		if calls := b.manager.Calls(); slices.Contains(calls, "restart "+path) != raised {
+			t.Errorf("marker raised: %t; calls: %v", raised, calls)
+		}
+	}
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/systemd"
 )
 
@@ -45,7 +45,7 @@ func (j *judge) hears(ctx context.Context, window time.Duration) error {
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("there was no answer")
 		}
-		return outcome.Rollback(wordOf(err, outcome.Store),
+		return outcome.Rollback(codeOf(err, reason.Store),
 			"with this build the box does not hear its store, not within %s: %w", window, err)
 	}
 }
@@ -56,12 +56,12 @@ var hearsAgain = 30 * time.Second
 // acquit finds out whose fault it was that a build did not hear the store. If the good build
 // hears it, the other one is not tried again: it would cut the box off each time.
 func (r *roll) acquit(ctx context.Context) {
-	why, silent := strings.CutPrefix(r.journal.Reason, string(outcome.Store)+": ")
-	if !silent || r.boot || r.good.None() {
+	why := r.journal.Reason.First()
+	if why.Code != reason.Store || r.boot || r.good.None() {
 		return
 	}
 	if err := r.newJudge(r.good).hears(ctx, hearsAgain); err == nil {
-		r.journal.Reason = contract.Clip(string(outcome.Gate) + ": " + why + ". Without it, it does")
+		r.journal.Reason = contract.Clip(reason.Of(reason.Gate, "%s. Without it, it does", why.Detail).Text())
 	}
 }
 
@@ -74,7 +74,7 @@ func (j *judge) answered() error {
 	}
 	var e *outcome.Error
 	if errors.As(err, &e) {
-		return e.Err // the word is that of the roll
+		return e.Err // the code is that of the roll
 	}
 	return err
 }

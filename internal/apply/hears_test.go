@@ -11,6 +11,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/systemd"
 	"sluice/internal/trust"
 	"sluice/test/signed"
@@ -70,10 +71,15 @@ func TestHearsItsStore(t *testing.T) {
 				b.runs("2")
 				return
 			}
-			r := b.ended(two, c.want, outcome.Store)
+			r := b.ended(two, c.want, reason.Store)
 			b.runs("1")
-			if outcome.Terminal(r.Outcome, r.Word(), r.Attempt) || !strings.Contains(r.Reason, "does not hear its store") {
+			if outcome.Terminal(r.Outcome, r.Reason.Code(), r.Attempt) ||
+				!strings.Contains(string(r.Reason), "does not hear its store") {
 				t.Errorf("%+v", r)
+			}
+			b.must(b.applier().Heal(t.Context(), false))
+			if b.woken() {
+				t.Error("heal has it tried again, though nothing says that the store is back")
 			}
 		})
 	}

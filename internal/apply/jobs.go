@@ -17,6 +17,8 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/probe"
+	"sluice/internal/reason"
 	"sluice/internal/systemd"
 	"sluice/internal/unit"
 )
@@ -42,13 +44,13 @@ func (j *judge) jobsStart(ctx context.Context) error {
 		}
 		u, err := j.Manager.Unit(ctx, name)
 		if err != nil {
-			return outcome.Rollback(wordOf(err, outcome.IO), "%w", err)
+			return outcome.Rollback(codeOf(err, reason.IO), "%w", err)
 		}
 		if u.LoadState == "masked" || slices.Contains(j.journal.Off, trigger) {
 			continue
 		}
 		if err := j.canStart(ctx, u); err != nil && !j.asBefore(name, u) {
-			return outcome.Rollback(outcome.Gate, "%s starts %s, which can't start: %w", trigger, name, err)
+			return outcome.Rollback(reason.Gate, "%s starts %s, which can't start: %w", trigger, name, err)
 		}
 	}
 	return nil
@@ -91,7 +93,7 @@ func (j *judge) canStart(ctx context.Context, u systemd.Unit) error {
 		users[len(users)-1] != "" && len(unit.Options(opts, "Service", "DynamicUser")) == 0 {
 		user := users[len(users)-1]
 		out, err := j.Manager.Run(ctx, systemd.Command{Argv: []string{"getent", "passwd", user}, Profile: systemd.Isolated,
-			Timeout: execTime, Output: execOutput})
+			Timeout: probe.ExecTime, Output: probe.ExecOutput})
 		if err == nil && out.Status == noEntry {
 			return fmt.Errorf("there is no user %q", user)
 		}

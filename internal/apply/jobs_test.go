@@ -9,6 +9,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/systemd"
 	"sluice/test/recorder"
 )
@@ -83,7 +84,7 @@ func TestJobsThatCantStart(t *testing.T) {
 				b.ended(two, outcome.Applied, "")
 				return
 			}
-			if r := b.ended(two, outcome.RolledBack, outcome.Gate); !strings.Contains(r.Reason, c.want) {
+			if r := b.ended(two, outcome.RolledBack, reason.Gate); !strings.Contains(string(r.Reason), c.want) {
 				t.Errorf("the reason is %q, want %q in it", r.Reason, c.want)
 			}
 			b.runs("1")

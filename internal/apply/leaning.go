@@ -6,6 +6,7 @@ import (
 
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 )
 
@@ -21,9 +22,12 @@ type dependant struct {
 
 // findDependants finds the components that run here and need this one.
 func (r *roll) findDependants() error {
+	if r.onlyRestarts { // they have proved themselves with this very build
+		return nil
+	}
 	found, err := r.State.Dependants()
 	if err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	r.dependants = nil
 	for _, d := range found {
@@ -40,17 +44,17 @@ func (r *roll) findDependants() error {
 // alone returns an error while a component rolls that leans on this one, or the other way round. The caller holds
 // host.lock, and opens the journal before it lets go.
 func (r *roll) alone() error {
-	if !r.revalues { // with other values it stays the version that it was
+	if !r.revalues && !r.onlyRestarts { // then it stays the version that it was
 		if err := r.State.Fits(r.target.Manifest); err != nil {
 			return err
 		}
 	}
 	busy, err := r.State.Busy(r.target.Manifest)
 	if err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	if busy != "" {
-		return outcome.Defer(outcome.Needs, "%s is being updated, and one of the two needs the other: this one is next", busy)
+		return outcome.Defer(reason.Needs, "%s is being updated, and one of the two needs the other: this one is next", busy)
 	}
 	return r.findDependants()
 }

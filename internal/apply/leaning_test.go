@@ -12,6 +12,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 	"sluice/test/fault"
@@ -57,14 +58,14 @@ func TestDependants(t *testing.T) {
 		reload  []string
 		prepare func(*testbox)
 		end     outcome.Outcome
-		word    outcome.Word
+		word    reason.Code
 		did     string
 	}{
 		"it starts again":      {contract.OneOf{"1", "2"}, nil, nil, outcome.Applied, "", "restart web.service"},
 		"any version will do":  {contract.OneOf{}, nil, nil, outcome.Applied, "", "restart web.service"},
 		"it reads it anew":     {contract.OneOf{}, []string{"edge"}, nil, outcome.Applied, "", "reread web.service"},
-		"it was never with it": {contract.OneOf{"1"}, nil, nil, outcome.Deferred, outcome.Needs, ""},
-		"it does not come up": {contract.OneOf{"1", "2"}, nil, fails, outcome.RolledBack, outcome.Gate,
+		"it was never with it": {contract.OneOf{"1"}, nil, nil, outcome.Deferred, reason.Needs, ""},
+		"it does not come up": {contract.OneOf{"1", "2"}, nil, fails, outcome.RolledBack, reason.Gate,
 			"restart web.service, restart web.service"},
 		"it can't read it": {contract.OneOf{}, []string{"edge"}, func(b *testbox) {
 			b.manager.OnReread = func(string) string {
@@ -73,7 +74,7 @@ func TestDependants(t *testing.T) {
 				}
 				return systemd.JobDone
 			}
-		}, outcome.RolledBack, outcome.Gate, "reread web.service, reread web.service"},
+		}, outcome.RolledBack, reason.Gate, "reread web.service, reread web.service"},
 		"its owner has stopped it": {contract.OneOf{}, nil, func(b *testbox) {
 			b.must(b.manager.Stop(context.Background(), "web.service"))
 			b.manager.Forget()
@@ -89,7 +90,7 @@ func TestDependants(t *testing.T) {
 				c.prepare(b)
 			}
 			_ = b.apply()
-			if r := b.ended(two, c.end, c.word); c.word != "" && !strings.Contains(r.Reason, "web") {
+			if r := b.ended(two, c.end, c.word); c.word != "" && !strings.Contains(string(r.Reason), "web") {
 				t.Errorf("it does not say whom it is about: %s", r.Reason)
 			}
 			if got := b.did(); got != c.did {
@@ -144,7 +145,7 @@ func TestDependantsRollOneByOne(t *testing.T) {
 		WasActive: []string{}, Worker: record.Worker()}))
 	two := b.stage("2", nil, nil)
 	_ = b.apply()
-	b.ended(two, outcome.Deferred, outcome.Needs)
+	b.ended(two, outcome.Deferred, reason.Needs)
 	b.must(os.Remove(web.state.Path(layout.Journal)))
 	b.must(intake.Raise(b.state.Path(layout.Staged)))
 	b.must(b.apply())

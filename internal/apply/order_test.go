@@ -12,6 +12,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/systemd"
 )
 
@@ -107,7 +108,7 @@ func TestOrderBack(t *testing.T) {
 	}
 	_ = b.apply()
 	compare(t, "back", b.trace(), backOrder)
-	b.ended(two, outcome.RolledBack, outcome.Gate)
+	b.ended(two, outcome.RolledBack, reason.Gate)
 	b.runs("1")
 	if got := b.manager.Enabled(); !slices.Equal(got, []string{"edge.service", "only1.timer", "tidy.timer"}) {
 		t.Errorf("enabled after going back: %v", got)
@@ -218,7 +219,7 @@ func TestGoingBackOnAFullDisk(t *testing.T) {
 				t.Error("the disk was never full")
 			}
 			b.faults().Refuse = nil
-			b.ended(two, outcome.RolledBack, outcome.NoSpace)
+			b.ended(two, outcome.RolledBack, reason.NoSpace)
 			b.runs("1")
 		})
 	}

@@ -9,6 +9,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/unit"
 )
 
@@ -56,7 +57,7 @@ func TestPlacedIsUndone(t *testing.T) {
 	b.write("/etc/copy", "as it came", 0o644) // the recorder makes no copies
 	b.write("/etc/edited", "by somebody", 0o644)
 	_ = b.apply()
-	b.ended(one, outcome.RolledBack, outcome.Gate)
+	b.ended(one, outcome.RolledBack, reason.Gate)
 	for at, stays := range map[string]bool{"/etc/mine": true, "/etc/link": false, "/etc/of edge": false,
 		"/etc/copy": false, "/etc/edited": true} {
 		if got := exists(b.root.Join(at)); got != stays {

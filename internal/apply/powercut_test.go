@@ -69,6 +69,9 @@ func (r *trio) boot(b *testbox) *testbox {
 func TestPowerCut(t *testing.T) {
 	for kind, stride := range cutStrides {
 		for _, s := range scenarios {
+			if !s.isWhole() {
+				continue
+			}
 			t.Run(kind+" "+s.name, func(t *testing.T) {
 				t.Parallel()
 				if testing.Short() {

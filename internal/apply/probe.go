@@ -1,94 +1,64 @@
 package apply
 
 import (
-	"bufio"
 	"context"
-	"fmt"
-	"io"
-	"net"
-	"net/url"
-	"strconv"
-	"strings"
+	"path/filepath"
 	"sync"
 	"time"
 
 	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/probe"
+	"sluice/internal/systemd"
 )
 
 // Limits of a probe.
 const (
-	answerTime  = time.Second
-	execTime    = 10 * time.Second
-	execOutput  = 1 << 10
-	answerLimit = 4 << 20 // bytes of an answer that are read
-	downEvery   = 20 * time.Millisecond
-	downLimit   = time.Minute // how long an answer is watched for
+	answerTime = time.Second
+	downEvery  = 20 * time.Millisecond
+	downLimit  = time.Minute // how long an answer is watched for
 )
 
-// ask asks a tcp or http probe; others have their own ways (exec, hears). HTTP is plain HTTP/1.1 to
-// loopback, and of the answer the status line is all that is read: root links no HTTP library.
-func ask(ctx context.Context, p contract.Probe) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
-	defer cancel()
-	switch {
-	case p.TCP != "":
-		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", p.TCP)
-		if err != nil {
-			return err
-		}
-		return c.Close()
-	case p.HTTP != "":
-		return askHTTP(ctx, p)
+// ask asks a tcp or http probe in a roll; others have their own ways (exec, hears).
+func ask(ctx context.Context, p contract.Probe) error { return probe.Ask(ctx, p, answerTime) }
+
+// exec has the manager run an exec probe, as a throwaway user.
+func (a *Applier) exec(ctx context.Context, p contract.Probe) error {
+	argv := append([]string{filepath.Join(a.State.Path(layout.Current), filepath.FromSlash(p.Exec[0]))}, p.Exec[1:]...)
+	out, err := a.Manager.Run(ctx, systemd.Command{Argv: argv, Profile: systemd.Loopbound, Timeout: probe.ExecTime,
+		Output: probe.ExecOutput})
+	if err != nil || out.Err() == nil {
+		return err
 	}
-	return nil
+	if out.Text, err = a.redact(out.Text); err != nil {
+		out.Text = "its output is left out: " + err.Error()
+	}
+	return out.Err()
 }
 
-func askHTTP(ctx context.Context, p contract.Probe) error {
-	u, err := url.Parse(p.HTTP)
-	if err != nil {
-		return err
+// askOnce asks a probe of the good build, after its soak.
+func (a *Applier) askOnce(ctx context.Context, p contract.Probe) error {
+	if len(p.Exec) > 0 {
+		return a.exec(ctx, p)
 	}
-	host := u.Host
-	if u.Port() == "" {
-		host = net.JoinHostPort(u.Hostname(), "80")
-	}
-	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", host)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	if deadline, ok := ctx.Deadline(); ok {
-		if err := c.SetDeadline(deadline); err != nil {
+	return probe.AskRunning(ctx, p, probe.AnswerTime)
+}
+
+// confirm asks a probe of the good build until it passes, or has failed so often that its service may be restarted.
+// Root does not take the prober's word for that.
+func (a *Applier) confirm(ctx context.Context, p contract.Probe) error {
+	for failures := 1; ; failures++ {
+		err := a.askOnce(ctx, p)
+		if err == nil {
+			return nil
+		}
+		if failures == probe.Strikes {
+			return probe.Fault(err)
+		}
+		if err := pause(ctx, probeEvery, nil); err != nil {
 			return err
 		}
 	}
-	if _, err := fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: sluice\r\nConnection: close\r\n\r\n",
-		u.RequestURI(), u.Host); err != nil {
-		return err
-	}
-	in := bufio.NewReader(io.LimitReader(c, answerLimit))
-	line, err := in.ReadString('\n')
-	if err != nil {
-		return fmt.Errorf("no status line: %w", err)
-	}
-	// The rest is read and thrown away, as far as it comes: a service whose
-	// client hangs up in the middle of an answer may log that as an error.
-	_, _ = io.Copy(io.Discard, in)
-	fields := strings.Fields(line)
-	if len(fields) < 2 || !strings.HasPrefix(fields[0], "HTTP/1.") || len(fields[1]) != 3 {
-		return fmt.Errorf("no status line: %q", contract.Clip(line))
-	}
-	status, err := strconv.Atoi(fields[1])
-	if err != nil {
-		return fmt.Errorf("no status line: %q", contract.Clip(line))
-	}
-	switch {
-	case p.Status != 0 && status != p.Status:
-		return fmt.Errorf("status %d, not %d", status, p.Status)
-	case p.Status == 0 && (status < 200 || status > 399):
-		return fmt.Errorf("status %d, which is an error", status)
-	}
-	return nil
 }
 
 // seldom returns when to ask again what did not come true for some time: often at first, and then ever more seldom. A

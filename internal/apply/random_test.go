@@ -104,7 +104,7 @@ func TestAnyReleaseGoesAway(t *testing.T) {
 				return path == b.state.Path(layout.ComponentConf) || strings.HasSuffix(path, ".wants")
 			})
 		}
-		running := slices.DeleteFunc(b.manager.Active(), func(u string) bool { return u == sweepService })
+		running := slices.DeleteFunc(b.manager.Active(), func(u string) bool { return u == fullHealService })
 		if !maps.Equal(before, after) || len(running) > 0 {
 			rt.Fatalf("%v runs, and /etc had %v\nand has %v", running, before, after)
 		}

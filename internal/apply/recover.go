@@ -13,6 +13,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 )
 
@@ -55,7 +56,7 @@ func (a *Applier) recover(ctx context.Context, _ *durable.Lock, boot bool) error
 		return r.takeAway(ctx)
 	default:
 		if r.journal.Reason == "" {
-			r.journal.Reason = fmt.Sprintf("%s: the roll was cut in phase %s", outcome.Interrupted, r.journal.Phase)
+			r.journal.Reason = reason.Of(reason.Interrupted, "the roll was cut in phase %s", r.journal.Phase).Text()
 		}
 		err = r.revert(ctx)
 	}
@@ -78,6 +79,7 @@ func (r *roll) reopen() error {
 		// in between must not leave a roll that nobody knows of.
 		if err = r.State.Keep(damaged, r.report); err == nil {
 			journal, err = r.unknown()
+			r.restoreDataOf(&journal)
 		}
 	}
 	if err != nil {
@@ -152,7 +154,7 @@ func (r *roll) unknown() (contract.Journal, error) {
 	}
 	return contract.Journal{Schema: contract.One, ID: "unknown", Component: r.State.Name, Phase: Converging,
 		Target: staged.Build, Good: good,
-		WasActive: []string{}, Reason: string(outcome.Interrupted) + ": the journal could not be read",
+		WasActive: []string{}, Reason: reason.Of(reason.Interrupted, "the journal could not be read").Text(),
 		StartedAt: contract.At(r.Now()), Worker: record.Worker()}, nil
 }
 
@@ -178,9 +180,9 @@ func (r *roll) finishForward(ctx context.Context) error {
 	k.Still = true
 	move := k.Graph(r.target, r.good)
 	walk := graph.Walk{Before: r.note}
-	reason, err := r.armed(ctx, append(move.Change(ctx, walk), move.Finish(ctx, walk)...))
+	remarks, err := r.armed(ctx, append(move.Change(ctx, walk), move.Finish(ctx, walk)...))
 	if err != nil {
 		return err
 	}
-	return r.recordApplied(ctx, reason)
+	return r.recordApplied(ctx, remarks)
 }

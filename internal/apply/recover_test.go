@@ -13,6 +13,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 	"sluice/test/fault"
@@ -73,9 +74,9 @@ func TestRecoverFromEachPhase(t *testing.T) {
 					version = "2"
 					b.ended(two, outcome.Applied, "")
 				} else {
-					word := outcome.Interrupted
+					word := reason.Interrupted
 					if row.Phase == Reverted || row.Phase == Reverting {
-						word = outcome.Gate // the true reason is in the journal
+						word = reason.Gate // the true reason is in the journal
 					}
 					b.ended(two, outcome.RolledBack, word)
 				}
@@ -107,7 +108,7 @@ func TestRecoverFirstInstall(t *testing.T) {
 			one := b.stageFull("1")
 			b.cutAt(phase)
 			b.must(b.applier().Recover(context.Background(), false))
-			b.ended(one, outcome.RolledBack, outcome.Interrupted)
+			b.ended(one, outcome.RolledBack, reason.Interrupted)
 			if exists(b.state.Path(layout.Current)) || exists(b.root.Join("/etc/systemd/system/edge.service")) ||
 				len(b.manager.Active()) > 0 {
 				t.Errorf("something is left; active %v", b.manager.Active())
@@ -121,11 +122,11 @@ func TestInterruptedIsTriedThreeTimes(t *testing.T) {
 	b.stage("1", nil, nil)
 	b.must(b.apply())
 	two := b.stage("2", nil, nil)
-	for attempt := 1; attempt <= outcome.MaxAttempts; attempt++ {
+	for attempt := 1; attempt <= reason.MaxAttempts; attempt++ {
 		b.cutAt(Gating)
 		b.must(b.applier().Recover(context.Background(), false))
-		if r := b.ended(two, outcome.RolledBack, outcome.Interrupted); r.Attempt != attempt ||
-			r.Terminal("") != (attempt == outcome.MaxAttempts) {
+		if r := b.ended(two, outcome.RolledBack, reason.Interrupted); r.Attempt != attempt ||
+			r.Terminal("") != (attempt == reason.MaxAttempts) {
 			t.Errorf("attempt %d: %+v", attempt, r)
 		}
 	}
@@ -145,7 +146,7 @@ func TestUnreadableJournalGoesBack(t *testing.T) {
 			if err := b.applier().Recover(context.Background(), false); err != nil {
 				t.Error(err)
 			}
-			b.ended(two, outcome.RolledBack, outcome.Interrupted)
+			b.ended(two, outcome.RolledBack, reason.Interrupted)
 			b.runs("1")
 			entries, _ := os.ReadDir(b.state.Path(layout.OptOf))
 			if !slices.ContainsFunc(entries, func(e os.DirEntry) bool {
@@ -190,7 +191,7 @@ func TestLateRecoveryDoesNothing(t *testing.T) {
 	if after := b.manager.Calls(); len(after) != len(before) {
 		t.Errorf("it did %v", after[len(before):])
 	}
-	b.ended(two, outcome.RolledBack, outcome.Interrupted)
+	b.ended(two, outcome.RolledBack, reason.Interrupted)
 }
 
 // Cut before a new unit file was there, going back disables a unit that has no
@@ -206,7 +207,7 @@ func TestGoingBackFromBeforeAUnitFile(t *testing.T) {
 			two := b.stageFull("2")
 			b.cutAt(Opening)
 			b.must(b.applier().Recover(context.Background(), false))
-			b.ended(two, outcome.RolledBack, outcome.Interrupted)
+			b.ended(two, outcome.RolledBack, reason.Interrupted)
 			if !first {
 				b.runs("1")
 			}
@@ -261,7 +262,7 @@ func TestGoingBackUnjudged(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.must(b.applier().Recover(context.Background(), false))
-	b.ended(two, outcome.RolledBack, outcome.Gate)
+	b.ended(two, outcome.RolledBack, reason.Gate)
 	b.runs("1")
 }
 
@@ -288,7 +289,7 @@ func TestResultIsCountedOnce(t *testing.T) {
 	b.dies(func(op, object string) bool { return op == "remove" && strings.HasSuffix(object, "journal.json") },
 		func() error { return b.applier().Recover(context.Background(), false) })
 	b.must(b.applier().Recover(context.Background(), false))
-	if r := b.ended(two, outcome.RolledBack, outcome.Interrupted); r.Attempt != 1 {
+	if r := b.ended(two, outcome.RolledBack, reason.Interrupted); r.Attempt != 1 {
 		t.Errorf("attempt %d", r.Attempt)
 	}
 }
@@ -300,18 +301,18 @@ func TestDeferralsForgetNoTries(t *testing.T) {
 	b.stage("1", nil, nil)
 	b.must(b.apply())
 	two := b.stage("2", nil, nil)
-	for attempt := 1; attempt <= outcome.MaxAttempts; attempt++ {
+	for attempt := 1; attempt <= reason.MaxAttempts; attempt++ {
 		b.cutAt(Gating)
 		b.must(b.applier().Recover(context.Background(), false))
-		if r := b.ended(two, outcome.RolledBack, outcome.Interrupted); r.Attempt != attempt {
+		if r := b.ended(two, outcome.RolledBack, reason.Interrupted); r.Attempt != attempt {
 			t.Errorf("attempt %d: %+v", attempt, r)
 		}
 		for range 3 {
 			b.must(b.state.Conclude(contract.Result{Tuple: two, Outcome: outcome.Deferred, Reason: "no-space: x",
 				Config: contract.Sum(nil), DownMS: -1}, ""))
 		}
-		if r := b.ended(two, outcome.RolledBack, outcome.Interrupted); r.Attempt != attempt ||
-			strings.Count(r.Reason, "since then") != 1 || !strings.Contains(r.Reason, "no-space: x") {
+		if r := b.ended(two, outcome.RolledBack, reason.Interrupted); r.Attempt != attempt ||
+			len(r.Reason.List()) != 2 || !strings.Contains(string(r.Reason), "no-space: x") {
 			t.Errorf("attempt %d, deferred: %+v", attempt, r)
 		}
 	}
@@ -329,7 +330,7 @@ func TestDeferralsTakeNoTries(t *testing.T) {
 	}
 	b.cutAt(Gating)
 	b.must(b.applier().Recover(context.Background(), false))
-	if r := b.ended(two, outcome.RolledBack, outcome.Interrupted); r.Attempt != 1 {
+	if r := b.ended(two, outcome.RolledBack, reason.Interrupted); r.Attempt != 1 {
 		t.Errorf("attempt %d", r.Attempt)
 	}
 }

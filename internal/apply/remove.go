@@ -22,6 +22,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 	"sluice/internal/unit"
@@ -71,7 +72,7 @@ func (a *Applier) remove(ctx context.Context, _ *durable.Lock) error {
 	}
 	switch {
 	case err != nil && !a.Leaving:
-		return outcome.Defer(outcome.BadGoodSet, "nobody can tell what %s has put on this box: promote it here once more, "+
+		return outcome.Defer(reason.BadGoodSet, "nobody can tell what %s has put on this box: promote it here once more, "+
 			"so that its set is made again: %w", a.State.Name, err)
 	case err != nil: // nobody will make it again
 		a.report(fmt.Errorf("what %s has put on this box stays there: %w", a.State.Name, err))
@@ -95,20 +96,20 @@ func (r *roll) claimRemoval(ctx context.Context, b contract.Build) error {
 	defer lock.Release()
 	by, err := r.State.NeededBy()
 	if err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	if by != "" && !r.Leaving {
-		return outcome.Defer(outcome.Needs, "%s stays on this box, because %s needs it", r.State.Name, by)
+		return outcome.Defer(reason.Needs, "%s stays on this box, because %s needs it", r.State.Name, by)
 	}
 	r.journal = contract.Journal{Schema: contract.One, ID: rand.Text(), Component: r.State.Name, Target: b,
 		WasActive: []string{}, StartedAt: contract.At(r.Now()), Worker: record.Worker()}
 	if err := r.findBefore(); err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	for _, f := range r.target.Manifest.Files {
 		if target := node.Target(f.Path); target != "" {
 			if err := r.keepDrift(target, f); err != nil {
-				return outcome.Defer(wordOf(err, outcome.IO), "%w", err)
+				return outcome.Defer(codeOf(err, reason.IO), "%w", err)
 			}
 		}
 	}
@@ -178,6 +179,9 @@ func (r *roll) forget(ctx context.Context) error {
 	if err := r.State.Clear(); err != nil {
 		return err
 	}
+	if !r.Leaving { // while the journal is there, so that a crash repeats it
+		r.wakeOthers()
+	}
 	if err := r.State.Disk.Remove(r.State.Path(layout.Journal)); err != nil {
 		return err
 	}
@@ -185,20 +189,17 @@ func (r *roll) forget(ctx context.Context) error {
 		return nil
 	}
 	// What it has downloaded, this program may not remove. If heal can't start, it comes within an hour.
-	if err := r.Manager.Queue(ctx, sweepService); err != nil {
+	if err := r.Manager.Queue(ctx, fullHealService); err != nil {
 		r.report(fmt.Errorf("%w, ignoring", err))
 	}
 	return nil
 }
 
-// sweepService has Heal do all that it does.
-const sweepService = "sluice-heal.service"
-
 // unwatch disables the path units of the component, and stops them. At boot, heal stops them later.
 func (a *Applier) unwatch(ctx context.Context, boot bool) error {
 	var enabled []string
 	for _, step := range layout.Steps {
-		path := fmt.Sprintf("sluice-%s@%s.path", step, a.State.Name)
+		path := step.PathUnit(string(a.State.Name))
 		u, err := a.Manager.Unit(ctx, path)
 		if err == nil && u.Wanted() && !boot {
 			err = a.Manager.Stop(ctx, path)
@@ -218,11 +219,14 @@ func (a *Applier) unwatch(ctx context.Context, boot bool) error {
 }
 
 // stays says what is left of the component, and whether what was here before it runs again.
-func (r *roll) stays(k node.Maker) string {
+func (r *roll) stays(k node.Maker) reason.Text {
 	var said []string
 	declared, made := Owns(r.State.Root, r.target)
 	if left := slices.Concat(declared, made); len(left) > 0 {
 		said = append(said, "its data, in "+strings.Join(left, ", "))
+	}
+	if holders := r.copyHolders(); len(holders) > 0 {
+		said = append(said, "copies of its data, in "+strings.Join(holders, ", "))
 	}
 	for _, at := range slices.Sorted(maps.Keys(k.Left)) {
 		said = append(said, k.Left[at])
@@ -242,7 +246,7 @@ func (r *roll) stays(k node.Maker) string {
 	if len(said) == 0 {
 		return ""
 	}
-	return string(outcome.Kept) + ": " + strings.Join(said, "; ")
+	return reason.Of(reason.Kept, "%s", strings.Join(said, "; ")).Text()
 }
 
 // Owns returns what the services of a build have on this box: the folders that their units declare,
@@ -287,6 +291,11 @@ func (r *roll) purge(ctx context.Context) error {
 			}
 		}
 		if err != nil {
+			r.report(fmt.Errorf("%q stays: %w", at, err))
+		}
+	}
+	for _, at := range r.copyHolders() { // of folders that are listed, behind a link, or of an earlier release
+		if err := r.erase(ctx, at); err != nil {
 			r.report(fmt.Errorf("%q stays: %w", at, err))
 		}
 	}

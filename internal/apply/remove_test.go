@@ -16,6 +16,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
@@ -94,12 +95,12 @@ func TestRemoval(t *testing.T) {
 	}
 
 	b.must(b.apply())
-	r := b.ended(one, outcome.Removed, outcome.Kept)
+	r := b.ended(one, outcome.Removed, reason.Kept)
 	if err := b.removed(r); err != nil {
 		t.Error(err)
 	}
 	want := "kept: its data, in /var/lib/edge, /srv/edge; what somebody has changed, in /opt/sluice/edge/edited"
-	if r.Reason != want || !exists(edited) {
+	if string(r.Reason) != want || !exists(edited) {
 		t.Errorf("it says %q, not %q", r.Reason, want)
 	}
 	after := b.files("/etc")
@@ -113,7 +114,7 @@ func TestRemoval(t *testing.T) {
 	if !maps.Equal(before, after) {
 		t.Errorf("/etc had %v\nand has %v", before, after)
 	}
-	if got := b.manager.Active(); !slices.Equal(got, []string{sweepService}) {
+	if got := b.manager.Active(); !slices.Equal(got, []string{fullHealService}) {
 		t.Errorf("%v runs", got)
 	}
 
@@ -300,5 +301,23 @@ func TestRemovalWithItsData(t *testing.T) {
 	r, _, err := record.Load[contract.Result](b.state, layout.Result)
 	if err != nil || r.Reason != "kept: its data, in /var/lib/shared, /var/lib/trap/data, /srv/edge" {
 		t.Errorf("%q, %v", r.Reason, err)
+	}
+}
+
+// upkeep asks for a look when a window has opened or a hold has ended.
+func TestALookBeginsARemoval(t *testing.T) {
+	b := newBox(t)
+	b.stage("1", nil, nil)
+	b.must(b.apply())
+	b.refuse()
+	b.must(os.WriteFile(b.state.Path(layout.Hold), nil, 0o644))
+	for _, held := range []bool{true, false} {
+		b.must(os.MkdirAll(filepath.Dir(b.state.Path(layout.LookMark)), 0o755))
+		b.must(os.WriteFile(b.state.Path(layout.LookMark), nil, 0o644))
+		b.must(b.applier().Repair(t.Context(), false))
+		if b.woken() == held {
+			t.Errorf("held: %t, and apply is woken: %t", held, held)
+		}
+		b.must(os.RemoveAll(b.state.Path(layout.Hold)))
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
+	"slices"
 	"time"
 
 	"sluice/internal/config"
@@ -17,12 +17,9 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 )
-
-// restShare is how many times as long as it looked in vain a run that upkeep asked for rests.
-// Whoever has taken over upkeep can raise markers without end, and a large set is read each time.
-const restShare = 9
 
 // Repair looks whether all that the good build made of the box is still there, puts back what is
 // missing or dead, and tells in drift.json of what is not as it should be. What the owner of the
@@ -31,20 +28,31 @@ const restShare = 9
 // It writes no journal: each step leads to the good build, and the next look finds what a cut
 // left. It waits for no lock: whoever holds one is at work.
 func (a *Applier) Repair(ctx context.Context, force bool) error {
-	_, err := intake.Take(a.State.Root, layout.UpkeepRun, layout.LookMark, string(a.State.Name))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // whoever has taken over upkeep must not keep root from looking
-		a.Log.Warn(err.Error(), "component", a.State.Name)
+	// A marker that stays must not keep root from looking. But the run fails: otherwise its path unit would start it
+	// again at once, without end, and nobody would hear of it.
+	marked, markerErr := intake.Take(a.State.Root, layout.UpkeepRun, layout.LookMark, string(a.State.Name))
+	if force || errors.Is(markerErr, fs.ErrNotExist) {
+		markerErr = nil
 	}
-	began := time.Now()
-	repaired, err := a.look(ctx, force)
-	if a.Auto && !repaired {
-		_ = pause(ctx, restShare*time.Since(began), nil)
+	// Only at upkeep's word: heal starts a repair in turn, also if it could mend nothing.
+	if marked && a.State.Incomplete() {
+		if err := a.askForHeal(ctx); err != nil || !exists(a.State.Path(layout.OptOf)) {
+			return err
+		}
 	}
-	return err
+	if marked && a.State.RemovalDue(a.Now()) {
+		a.wake(a.State)
+	}
+	before := processorTime()
+	worked, err := a.look(ctx, force)
+	if a.Auto && !worked {
+		_ = pause(ctx, restAfter(processorTime()-before), nil)
+	}
+	return errors.Join(err, markerErr)
 }
 
-// look is Repair without a rest. It reports whether it has tried to put something back.
-func (a *Applier) look(ctx context.Context, force bool) (repaired bool, _ error) {
+// look is Repair without a rest. It reports whether it has tried to put something back, or has found new trouble.
+func (a *Applier) look(ctx context.Context, force bool) (worked bool, _ error) {
 	wait := time.Duration(0)
 	if force { // a person waits for another look
 		wait = LockWait
@@ -64,19 +72,19 @@ func (a *Applier) look(ctx context.Context, force bool) (repaired bool, _ error)
 		return false, err
 	}
 	if force && config.Held(a.State.Root, a.State.Name) {
-		return false, outcome.Defer(outcome.Held, "nothing of %s is put back: run 'sluice resume' first", a.State.Name)
+		return false, outcome.Defer(reason.Held, "nothing of %s is put back: run 'sluice resume' first", a.State.Name)
 	}
 	if a.State.Open() {
 		if force {
-			err = outcome.Defer(outcome.Interrupted, "a roll of %s is open: wait until it has ended", a.State.Name)
+			err = outcome.Defer(reason.Interrupted, "a roll of %s is open: wait until it has ended", a.State.Name)
 		}
 		return false, err
 	}
-	repaired, err = a.keep(ctx, applied, force)
-	return repaired, errors.Join(err, a.unpackaged())
+	worked, err = a.keep(ctx, applied, force)
+	return worked, errors.Join(err, a.unpackaged())
 }
 
-func (a *Applier) keep(ctx context.Context, applied contract.Applied, force bool) (repaired bool, _ error) {
+func (a *Applier) keep(ctx context.Context, applied contract.Applied, force bool) (bool, error) {
 	set := a.State.Set(applied.Version)
 	m, damage := record.CheckSet(set, applied.ManifestSHA256)
 	if damage != nil {
@@ -99,38 +107,54 @@ func (a *Applier) keep(ctx context.Context, applied contract.Applied, force bool
 	if a.Box, err = config.LoadBox(a.State.Root); err != nil {
 		return false, err
 	}
-	was := a.State.Kept(applied)
+	was, repaired := a.State.Kept(applied), false
 	k := graph.Keeping{Now: contract.At(a.Now()), Pause: decide.Backoff, Force: force}
 	if !config.Held(a.State.Root, a.State.Name) {
-		k.Up = func(ctx context.Context, n graph.Node) error {
-			if damage != nil && n.Runs {
+		k.Up = func(ctx context.Context, nodes []graph.Node) error {
+			if damage != nil && nodes[0].Runs {
 				return fmt.Errorf("%w: its set is damaged", graph.ErrNotNow)
 			}
 			repaired = true
-			a.Log.Warn("putting back", "component", a.State.Name, "ref", n.Ref)
-			if n.Runs && n.Check(ctx).Answer != graph.Success { // before it has another life
-				a.tellLog(ctx, string(n.Ref))
+			var failed []string
+			for _, n := range nodes {
+				a.Log.Warn("putting back", "component", a.State.Name, "ref", n.Ref)
+				if n.Runs && len(failed) < maxLogged && n.Check(ctx).Answer != graph.Success {
+					failed = append(failed, string(n.Ref))
+				}
 			}
-			return n.Raise(ctx)
+			a.tellLogs(ctx, applied, failed) // before the next life logs more
+			return graph.Raise(ctx, nodes)
 		}
 	}
 	good, err := node.New(a.State, m, applied.Build)
 	if err != nil { // a node tells of it
 		a.report(err)
 	}
-	kept := node.Maker{State: a.State, Manager: a.Manager, Components: names, Undo: force}.Kept(good, applied)
+	if err := a.endExcuses(ctx, good, applied); err != nil {
+		a.report(err)
+	}
+	maker := node.Maker{State: a.State, Manager: a.Manager, Components: names, Undo: force, AskProbe: a.confirm}
+	kept := maker.Kept(ctx, good, applied)
 	refs, _ := kept.Keep(ctx, k, was)
-	for _, r := range refs {
+	var failing []string
+	for _, r := range contract.WorstFirst(refs) {
+		if r.State.Failed() {
+			failing = append(failing, r.Ref)
+		}
 		if r.State != contract.NodeUp && r.State != was[graph.Ref(r.Ref)].State {
 			a.Log.Warn("not as the good build made it", "component", a.State.Name, "ref", r.Ref, "state", r.State, "text",
 				r.Text)
-			if r.State == contract.NodeDown || r.State == contract.NodeLooping {
-				a.tellLog(ctx, r.Ref)
-			}
 		}
 	}
+	// Also when one is well again: the log of what was put back must not take the place of what still fails.
+	worked := repaired || slices.ContainsFunc(refs, func(r contract.DriftRef) bool {
+		return r.State != was[graph.Ref(r.Ref)].State
+	})
+	if worked {
+		a.tellLogs(ctx, applied, failing)
+	}
 	if err := a.State.NoteDrift(applied, damage, refs, contract.At(a.Now())); err != nil || !force {
-		return repaired, err
+		return worked, err
 	}
 	var left []error
 	for _, r := range refs { // who has asked for it wants to know
@@ -138,21 +162,5 @@ func (a *Applier) keep(ctx context.Context, applied contract.Applied, force bool
 			left = append(left, fmt.Errorf("%s is still %s: %s", r.Ref, r.State, r.Text))
 		}
 	}
-	return repaired, errors.Join(append(left, damage)...)
-}
-
-// tellLog keeps the log of a service that has failed. Of any other node there is none.
-func (a *Applier) tellLog(ctx context.Context, ref string) {
-	name, service := strings.CutPrefix(ref, "service:")
-	if !service || a.Box.LogLines == 0 {
-		return
-	}
-	u, err := a.Manager.Unit(ctx, name)
-	if err != nil || u.ActiveState == "inactive" {
-		return
-	}
-	if u.NRestarts > 0 { // why it ended, its lives before this one say
-		u.InvocationID, u.LastPID = "", 0
-	}
-	_, _ = a.keepLog(ctx, u) // it may have logged nothing
+	return worked, errors.Join(append(left, damage)...)
 }

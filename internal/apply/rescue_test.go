@@ -14,6 +14,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 	"sluice/test/fault"
@@ -56,7 +57,7 @@ func TestFragmentsThatFailOnTheWayBack(t *testing.T) {
 	}
 	b.manager.Fault.Refuse = nil
 	_ = b.apply()
-	if r := b.ended(two, outcome.RolledBack, outcome.Gate); strings.Count(r.Reason,
+	if r := b.ended(two, outcome.RolledBack, reason.Gate); strings.Count(string(r.Reason),
 		"systemd-tmpfiles: exit status 73") != 1 {
 		t.Errorf("%q does not say once what failed on the way back", r.Reason)
 	}
@@ -84,7 +85,7 @@ func TestUnarmedIsNobodysWish(t *testing.T) {
 	}
 	b.must(b.apply())
 	b.manager.Fault.Refuse = nil
-	b.ended(two, outcome.Applied, outcome.Arm)
+	b.ended(two, outcome.Applied, reason.Arm)
 	b.must(b.state.Conclude(contract.Result{Tuple: two, Outcome: outcome.Noted, At: two.PromotedAt,
 		Config: contract.Sum(nil)}, ""))
 	three := b.stageFull("3")
@@ -151,7 +152,7 @@ func TestOldSetThatCantBeRead(t *testing.T) {
 			}
 			b.must(os.WriteFile(manifest, data, 0o644)) // as stage does
 			b.must(b.applier().Recover(context.Background(), false))
-			b.ended(two, outcome.RolledBack, outcome.Interrupted)
+			b.ended(two, outcome.RolledBack, reason.Interrupted)
 			b.runs("1")
 		})
 	}
@@ -204,7 +205,7 @@ func TestManagerAwayInTheGate(t *testing.T) {
 	a := b.applier()
 	a.Manager = &awayRun{Manager: b.manager}
 	_ = a.Run(context.Background(), context.Background())
-	if r := b.ended(two, outcome.RolledBack, outcome.Interrupted); r.Terminal(r.Config) {
+	if r := b.ended(two, outcome.RolledBack, reason.Interrupted); r.Terminal(r.Config) {
 		t.Error("it is not tried again")
 	}
 }
@@ -282,12 +283,12 @@ func TestDependencyThatIsDown(t *testing.T) {
 		u.ActiveState, u.Requires = "inactive", []string{"srv-nfs.mount"}
 		return systemd.JobDependency
 	}
-	for range outcome.MaxAttempts + 1 {
+	for range reason.MaxAttempts + 1 {
 		_ = b.apply()
 		b.must(intake.Raise(b.state.Path(layout.Staged)))
 	}
-	r := b.ended(two, outcome.RolledBack, outcome.Dependency)
-	if r.Terminal(r.Config) || !strings.Contains(r.Reason, "srv-nfs.mount, which it requires, is inactive") {
+	r := b.ended(two, outcome.RolledBack, reason.Dependency)
+	if r.Terminal(r.Config) || !strings.Contains(string(r.Reason), "srv-nfs.mount, which it requires, is inactive") {
 		t.Errorf("%+v", r)
 	}
 	b.manager.OnStart = nil
@@ -306,7 +307,8 @@ func TestDropInOfTheOwner(t *testing.T) {
 	a := b.applier()
 	a.Manager = tampering{b.manager, func(u *systemd.Unit) { u.Exec = "/usr/bin/nice" }}
 	b.must(a.Run(context.Background(), context.Background()))
-	if r := b.ended(two, outcome.Applied, outcome.Unproved); !strings.Contains(r.Reason, "edge.service is started by") {
+	if r := b.ended(two, outcome.Applied, reason.Unproved); !strings.Contains(string(r.Reason),
+		"edge.service is started by") {
 		t.Errorf("%q", r.Reason)
 	}
 }
@@ -321,7 +323,7 @@ func TestGoingBackLeavesApplyAlone(t *testing.T) {
 	two := b.stageSelf("2")
 	b.manager.OnStart = b.failsOn("2")
 	_ = b.apply()
-	b.ended(two, outcome.RolledBack, outcome.Gate)
+	b.ended(two, outcome.RolledBack, reason.Gate)
 	for _, call := range b.manager.Calls() {
 		if strings.Contains(call, "sluice-apply@sluice") {
 			t.Errorf("it did %s", call)

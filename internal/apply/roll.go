@@ -17,6 +17,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
@@ -36,29 +37,42 @@ type roll struct {
 	unarmed    []string // units of the target that could not be enabled
 	lines      []string // what units that failed have logged last
 
-	recovering bool // an earlier life opened the journal
-	boot       bool
+	excuses map[string]excuse // by probe: those of the journal that this life has found, and the good build had not had
+
+	onlyRestarts bool // the target is the good build: see endRepromote
+	recovering   bool // an earlier life opened the journal
+	boot         bool
 }
 
 // roll applies a staged build. The caller holds the component's lock.
-func (a *Applier) roll(ctx context.Context, _ *durable.Lock, b contract.Build) error {
+func (a *Applier) roll(ctx context.Context, lock *durable.Lock, b contract.Build) error {
 	r := &roll{Applier: a, started: time.Now()}
+	return r.run(ctx, lock, b)
+}
+
+func (r *roll) run(ctx context.Context, _ *durable.Lock, b contract.Build) error {
+	r.aftermath = new(r.State.Aftermath())
 	err := r.prepare(ctx, b)
 	if err == nil {
 		err = r.begin(ctx, b)
 	}
 	if err != nil && ctx.Err() != nil { // told to stop: nothing has changed, and neither build nor disk is to blame
-		err = outcome.Defer(outcome.Interrupted, "stopped before anything was changed")
+		err = outcome.Defer(reason.Interrupted, "stopped before anything was changed")
+	}
+	if errors.Is(err, errAllUp) {
+		return r.finish(b, outcome.Noted, "", "", r.started, -1)
 	}
 	if err != nil {
-		return a.ends(b, err, r.started)
+		return r.ends(b, err, r.started)
 	}
-	reason, err := r.forward(ctx)
+	remarks, err := r.forward(ctx)
 	switch {
 	case err == nil:
-		return r.recordApplied(ctx, reason)
+		return r.recordApplied(ctx, remarks)
 	case errors.Is(err, errDecided):
 		return err
+	case r.onlyRestarts && r.journal.Phase == Gating && ctx.Err() == nil:
+		return r.giveUp(err)
 	}
 	return r.back(ctx, err)
 }
@@ -68,25 +82,25 @@ func (r *roll) prepare(ctx context.Context, b contract.Build) error {
 	r.Status("%s %s: checking", r.State.Name, b.Version)
 	var err error
 	if r.follows, err = config.Components(r.State.Root); err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	values := b.Values
 	if r.target, err = r.load(&b, record.CheckStaged); err != nil {
-		return outcome.Defer(outcome.DigestMismatch, "the staged set is damaged: %w", err)
+		return outcome.Defer(reason.DigestMismatch, "the staged set is damaged: %w", err)
 	}
 	if b.Values != values {
-		return outcome.Defer(outcome.Interrupted, "its values have changed again")
+		return outcome.Defer(reason.Interrupted, "its values have changed again")
 	}
 	good, err := r.Applier.good()
 	if err != nil {
-		return outcome.Defer(outcome.BadGoodSet, "%w", err)
+		return outcome.Defer(reason.BadGoodSet, "%w", err)
 	}
 	if good != nil {
 		if r.good, err = r.load(good, r.checkGood); err != nil {
 			if nerr := r.State.NoteDamage(good.Version, err, contract.At(r.Now())); nerr != nil {
 				r.report(nerr)
 			}
-			return outcome.Defer(outcome.BadGoodSet, "a build that can't be gone back to is not left: %w", err)
+			return outcome.Defer(reason.BadGoodSet, "a build that can't be gone back to is not left: %w", err)
 		}
 		r.journal.Good = good
 	}
@@ -105,11 +119,12 @@ func (r *roll) begin(ctx context.Context, b contract.Build) error {
 	if err := r.findDependants(); err != nil {
 		return err
 	}
-	failing, err := r.failing(ctx) // before the lock, since it takes its time
-	if err != nil {
-		return outcome.Defer(wordOf(err, outcome.IO), "%w", err)
+	if err := r.examine(ctx); err != nil { // before the lock, since it takes its time
+		return outcome.Defer(codeOf(err, reason.IO), "%w", err)
 	}
-	r.journal.Failing = failing
+	if r.onlyRestarts && len(r.revived()) == 0 {
+		return errAllUp
+	}
 	lock, err := durable.Acquire(ctx, r.State.Path(layout.HostLock))
 	if err != nil {
 		return err
@@ -129,7 +144,7 @@ func (r *roll) begin(ctx context.Context, b contract.Build) error {
 		err = r.open(ctx, b)
 	}
 	if err != nil {
-		return outcome.Defer(wordOf(err, outcome.IO), "%w", errors.Join(err, r.dropWayBack()))
+		return outcome.Defer(codeOf(err, reason.IO), "%w", errors.Join(err, r.dropWayBack()))
 	}
 	return nil
 }
@@ -150,7 +165,7 @@ func (r *roll) dropWayBack() error {
 	disk.Scratch = true
 	k.State.Disk = &disk
 	return errors.Join(k.DropWayBack(r.good.Manifest), disk.Remove(r.State.Path(layout.Reserve)),
-		disk.Remove(r.State.Path(layout.Step)))
+		disk.Remove(r.State.Path(layout.Step)), disk.Remove(r.State.Path(layout.SpareJournal)))
 }
 
 // open writes the journal: from here on there is something to finish or undo.
@@ -175,9 +190,9 @@ func (r *roll) enter(p contract.Phase) error {
 // maker makes the graphs of this transaction.
 func (r *roll) maker() node.Maker {
 	k := node.Maker{State: r.State, Manager: r.Manager, Components: r.follows, Boot: r.boot,
-		WasActive: r.journal.WasActive, Off: r.journal.Off, Jobs: map[string]string{},
+		WasActive: r.journal.WasActive, Off: r.journal.Off, Revive: r.revived(), Jobs: map[string]string{},
 		Left: map[string]string{}}
-	if len(r.journal.Data) > 0 {
+	if r.hasDataNode() {
 		k.Data = r.moveData
 	}
 	for _, d := range r.dependants {
@@ -199,19 +214,22 @@ func (r *roll) note(label string) {
 // forward brings the box to the target: change, judge, COMMIT, arm. What fails
 // before the commit goes back. What fails after it is a reason that is recorded
 // with the build.
-func (r *roll) forward(ctx context.Context) (reason string, err error) {
+func (r *roll) forward(ctx context.Context) (remarks reason.Text, err error) {
+	if err := r.testExcuses(ctx); err != nil {
+		return "", outcome.Rollback(codeOf(err, reason.Interrupted), "restarting the good build: %w", err)
+	}
 	if err := r.enter(Converging); err != nil {
-		return "", outcome.Rollback(wordOf(err, outcome.IO), "%w", err)
+		return "", outcome.Rollback(codeOf(err, reason.IO), "%w", err)
 	}
 	k := r.maker()
 	move := k.Graph(r.target, r.good)
 	r.down = watchDowntime(r.target.Manifest.Gate.Probes)
 	defer r.down.stop()
 	if err := graph.Err(move.Change(ctx, graph.Walk{Before: r.note, FirstFailure: true})); err != nil {
-		return "", outcome.Rollback(wordOf(err, outcome.Converge), "%w", err)
+		return "", outcome.Rollback(codeOf(err, reason.Converge), "%w", err)
 	}
 	if err := r.enter(Gating); err != nil {
-		return "", outcome.Rollback(wordOf(err, outcome.IO), "%w", err)
+		return "", outcome.Rollback(codeOf(err, reason.IO), "%w", err)
 	}
 	if err := r.judge(ctx, r.target, r.good, k.Jobs); err != nil {
 		return "", err
@@ -219,6 +237,7 @@ func (r *roll) forward(ctx context.Context) (reason string, err error) {
 	if err := r.selfTest(ctx); err != nil {
 		return "", err
 	}
+	r.journal.Failing = slices.DeleteFunc(r.journal.Failing, isRevived)
 	// COMMIT: from here on every crash ends on the new build.
 	if err := r.enter(Gated); err != nil {
 		// Whether it is on the disk can't be told. Going back now would undo what
@@ -235,9 +254,9 @@ var errDecided = errors.New("the journal stays, and says where recovery goes")
 // armed says what became of arming, which goes back no more: what failed is a
 // reason to be recorded with the build that stays. But a disk or a manager that
 // was not up to it is no end: the journal stays, and recovery goes forward again.
-func (r *roll) armed(ctx context.Context, reports []graph.Report) (reason string, _ error) {
+func (r *roll) armed(ctx context.Context, reports []graph.Report) (remarks reason.Text, _ error) {
 	err := graph.Err(reports)
-	if ctx.Err() != nil || wordOf(err, outcome.Arm) != outcome.Arm {
+	if ctx.Err() != nil || codeOf(err, reason.Arm) != reason.Arm {
 		return "", fmt.Errorf("arming: %w: %w", errors.Join(ctx.Err(), err), errDecided)
 	}
 	for _, report := range reports {
@@ -248,25 +267,28 @@ func (r *roll) armed(ctx context.Context, reports []graph.Report) (reason string
 	return r.aside(err), nil
 }
 
-// wordOf is the word of an error: a full or broken disk says nothing about
+// codeOf is the code of an error: a full or broken disk says nothing about
 // the build.
-func wordOf(err error, otherwise outcome.Word) outcome.Word {
+func codeOf(err error, otherwise reason.Code) reason.Code {
 	var w worldly
 	switch {
 	case errors.As(err, &w):
-		return w.word
+		return w.code
 	case errors.Is(err, systemd.ErrAway):
-		return outcome.Interrupted
+		return reason.Interrupted
 	}
-	return outcome.DiskWord(err, otherwise)
+	return reason.OfDisk(err, otherwise)
 }
 
 // recordApplied is the order that makes a build good (I1): the authority, the
 // link that follows it, what is told, what is in nobody's way any more, and the
 // journal last.
-func (r *roll) recordApplied(ctx context.Context, reason string) error {
+func (r *roll) recordApplied(ctx context.Context, remarks reason.Text) error {
 	b := r.journal.Target
 	if err := r.maker().Settle(); err != nil {
+		return err
+	}
+	if err := r.recordExcused(); err != nil {
 		return err
 	}
 	// Before good moves: from then on root's programs are the new ones.
@@ -281,13 +303,13 @@ func (r *roll) recordApplied(ctx context.Context, reason string) error {
 		return err
 	}
 	if r.State.Name == layout.Box {
-		reason = strings.TrimPrefix(reason+r.follow(ctx), "; ")
+		remarks = remarks.With(r.follow(ctx))
 	}
 	down := time.Duration(-1)
 	if r.down != nil {
 		down = r.down.took()
 	}
-	if err := r.conclude(outcome.Applied, reason, down); err != nil {
+	if err := r.conclude(outcome.Applied, remarks, down); err != nil {
 		return err
 	}
 	return r.close(b)
@@ -311,7 +333,7 @@ func (r *roll) last() *contract.Result {
 
 // conclude writes the result, unless this same transaction has written it in
 // an earlier life: it is one attempt.
-func (r *roll) conclude(o outcome.Outcome, reason string, down time.Duration) error {
+func (r *roll) conclude(o outcome.Outcome, why reason.Text, down time.Duration) error {
 	if r.journal.Target.Version == "" { // with the journal it was lost what was rolled to
 		return nil
 	}
@@ -320,7 +342,7 @@ func (r *roll) conclude(o outcome.Outcome, reason string, down time.Duration) er
 		(r.journal.Phase != Reverted || r.journal.Node == attemptNode(last.Attempt)) {
 		return nil
 	}
-	return r.finish(r.journal.Target, o, reason, strings.Join(r.lines, "; "), r.started, down)
+	return r.finish(r.journal.Target, o, why, strings.Join(r.lines, "; "), r.started, down)
 }
 
 // close prunes, and removes the journal: there is nothing left to finish.

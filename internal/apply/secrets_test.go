@@ -13,6 +13,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/node"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/secret"
 )
@@ -77,7 +78,7 @@ func TestSecret(t *testing.T) {
 		if err := b.apply(); outcome.Exit(err) != outcome.ExitDeferred || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v, want %q", err, says)
 		}
-		b.ended(one, outcome.Deferred, outcome.Needs)
+		b.ended(one, outcome.Deferred, reason.Needs)
 	}
 	reads := func(text string) {
 		t.Helper()

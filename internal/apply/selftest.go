@@ -19,6 +19,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/trust"
 )
@@ -114,7 +115,7 @@ type scene struct {
 	version contract.Version
 	probe   string // what the gate's probe does
 	ends    outcome.Outcome
-	word    outcome.Word
+	word    reason.Code
 	runs    contract.Version
 }
 
@@ -124,8 +125,8 @@ func (r *rehearsal) play(ctx context.Context) error {
 	for _, s := range []scene{
 		{"a first install", "1", "exit 0", outcome.Applied, "", "1"},
 		{"a roll forward", "2", "exit 0", outcome.Applied, "", "2"},
-		{"a gate that fails", "3", "exit 1", outcome.RolledBack, outcome.Gate, "2"},
-		{"a roll that is cut", "4", "kill -9 $PPID", outcome.RolledBack, outcome.Interrupted, "2"},
+		{"a gate that fails", "3", "exit 1", outcome.RolledBack, reason.Gate, "2"},
+		{"a roll that is cut", "4", "kill -9 $PPID", outcome.RolledBack, reason.Interrupted, "2"},
 		{"a roll back", "1", "exit 0", outcome.Applied, "", "1"},
 	} {
 		r.status("self-test: %s", s.what)
@@ -159,11 +160,11 @@ func (r *rehearsal) one(ctx context.Context, s scene) error {
 		if err := r.run(ctx, "recover"); err != nil {
 			return err
 		}
-	} else if s.word == outcome.Interrupted {
+	} else if s.word == reason.Interrupted {
 		return errors.New("it was cut, and left no journal")
 	}
 	result := record.Optional[contract.Result](r.state, layout.Result)
-	if result == nil || !result.Tuple.Equal(build.Tuple) || result.Outcome != s.ends || result.Word() != s.word {
+	if result == nil || !result.Tuple.Equal(build.Tuple) || result.Outcome != s.ends || result.Reason.Code() != s.word {
 		return fmt.Errorf("the result is %+v", result)
 	}
 	current, _ := os.Readlink(r.state.Path(layout.Current))

@@ -13,6 +13,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
@@ -57,10 +58,10 @@ func (r *roll) selfTest(ctx context.Context) error {
 	out, err := r.Manager.Run(ctx, systemd.Command{Argv: []string{recover, "-check", "-root", string(r.State.Root)},
 		Profile: systemd.Scratch, Timeout: selfTestTime, Output: selfTestOutput})
 	if err != nil {
-		return outcome.Rollback(wordOf(err, outcome.Gate), "its self-test: %w", err)
+		return outcome.Rollback(codeOf(err, reason.Gate), "its self-test: %w", err)
 	}
 	if err := out.Err(); err != nil {
-		return outcome.Rollback(outcome.Gate, "its self-test: %w", err)
+		return outcome.Rollback(reason.Gate, "its self-test: %w", err)
 	}
 	return nil
 }
@@ -231,7 +232,8 @@ func (a *Applier) putBack(trial contract.Trial) error {
 		PromotedAt: trial.PromotedAt}, ManifestSHA256: digest}
 	j := contract.Journal{Schema: contract.One, ID: rand.Text(), Component: a.State.Name, Phase: Reverting,
 		Target: applied.Build, Good: &good, WasActive: []string{},
-		Reason:    fmt.Sprintf("%s: the new pipeline did not bring a request to its end within %s", outcome.Gate, trialLimit),
+		Reason: reason.Of(reason.Gate, "the new pipeline did not bring a request to its end within %s",
+			trialLimit).Text(),
 		StartedAt: contract.At(a.Now()), Worker: record.Worker()}
 	for _, r := range m.Units.Restart {
 		j.WasActive = append(j.WasActive, r.Unit)

@@ -15,6 +15,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 	"sluice/test/recorder"
@@ -117,7 +118,7 @@ func TestSelfTestIsInTheGate(t *testing.T) {
 				return systemd.Output{Text: strings.Join(cmd.Argv, " ")}
 			}
 			_ = b.apply()
-			if r := b.ended(two, outcome.RolledBack, outcome.Gate); !strings.Contains(r.Reason, c.says) {
+			if r := b.ended(two, outcome.RolledBack, reason.Gate); !strings.Contains(string(r.Reason), c.says) {
 				t.Error(r.Reason)
 			}
 			b.runs("1")
@@ -191,7 +192,7 @@ func TestTrialThatTakesTooLong(t *testing.T) {
 		t.Errorf("good is %s; %v", b.link(layout.Good), b.manager.Calls())
 	}
 	b.must(b.applier().Recover(context.Background(), false))
-	if r := b.ended(two, outcome.RolledBack, outcome.Gate); !strings.Contains(r.Reason, "within 1h") {
+	if r := b.ended(two, outcome.RolledBack, reason.Gate); !strings.Contains(string(r.Reason), "within 1h") {
 		t.Error(r.Reason)
 	}
 	b.runs("1")

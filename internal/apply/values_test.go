@@ -14,6 +14,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
@@ -85,11 +86,11 @@ func TestValueChanges(t *testing.T) {
 	b.promoted("edge.PORT=8081", "edge.OTHER=x", "rim.PORT=1")
 	waits := func(want string) {
 		t.Helper()
-		if got, _, _ := strings.Cut(b.state.NewValues(time.Now()), ":"); got != want {
+		if got := string(b.state.NewValues(time.Now()).Code()); got != want {
 			t.Errorf("others read %q, want %q", got, want)
 		}
 	}
-	waits(string(contract.WaitValues))
+	waits(string(reason.NewValues))
 	b.must(b.apply())
 	waits("")
 	if got := b.environment(); got != "PORT=\"8081\"\n" {
@@ -132,7 +133,8 @@ func TestWrongValue(t *testing.T) {
 	if waits := b.state.NewValues(time.Now()); waits != "" {
 		t.Errorf("others read %q, and it has tried them", waits)
 	}
-	if r.Unfit == nil || r.Unfit.Outcome != outcome.RolledBack || r.Unfit.Word() != outcome.Gate || r.Unfit.Attempt != 1 {
+	if r.Unfit == nil || r.Unfit.Outcome != outcome.RolledBack || r.Unfit.Reason.Code() != reason.Gate ||
+		r.Unfit.Attempt != 1 {
 		t.Errorf("%+v", r.Unfit)
 	}
 	b.runs("1")
@@ -182,7 +184,7 @@ func TestCorrectedValue(t *testing.T) {
 	b.must(err)
 	b.manager.OnStart = b.failsOn(named(staged.Build))
 	_ = b.apply()
-	b.ended(two, outcome.RolledBack, outcome.Gate)
+	b.ended(two, outcome.RolledBack, reason.Gate)
 	b.runs("1")
 	b.promoted("edge.PORT=8082")
 	b.must(b.apply())
@@ -196,8 +198,8 @@ func TestCorrectedValue(t *testing.T) {
 func TestValueIsMissing(t *testing.T) {
 	for name, c := range map[string]struct {
 		lines []string
-		word  outcome.Word
-	}{"missing": {nil, outcome.Needs}, "wrong": {[]string{"edge.PORT=http"}, outcome.Values}} {
+		word  reason.Code
+	}{"missing": {nil, reason.Needs}, "wrong": {[]string{"edge.PORT=http"}, reason.Values}} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
 			one := b.stageValued("1", contract.Value{Pattern: port.Pattern})
@@ -205,7 +207,7 @@ func TestValueIsMissing(t *testing.T) {
 			if err := b.apply(); outcome.Exit(err) != outcome.ExitDeferred {
 				t.Error(err)
 			}
-			if r := b.ended(one, outcome.Deferred, c.word); !strings.Contains(r.Reason, "PORT") {
+			if r := b.ended(one, outcome.Deferred, c.word); !strings.Contains(string(r.Reason), "PORT") {
 				t.Error(r.Reason)
 			}
 			b.promoted("edge.PORT=1")
@@ -215,7 +217,7 @@ func TestValueIsMissing(t *testing.T) {
 			if err := b.apply(); outcome.Exit(err) != outcome.ExitDeferred {
 				t.Error(err)
 			}
-			if r := b.ended(one, outcome.Applied, ""); r.Unfit == nil || r.Unfit.Word() != c.word {
+			if r := b.ended(one, outcome.Applied, ""); r.Unfit == nil || r.Unfit.Reason.Code() != c.word {
 				t.Errorf("%+v", r.Unfit)
 			}
 			if got := b.environment(); got != "PORT=\"1\"\n" {

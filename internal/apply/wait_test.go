@@ -8,6 +8,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 )
 
@@ -28,17 +29,17 @@ func TestStagedWaits(t *testing.T) {
 	for name, c := range map[string]struct {
 		waits  []func(*testbox)
 		byHand bool
-		word   outcome.Word // "" if it rolls
+		word   reason.Code // "" if it rolls
 	}{
-		"held":                        {[]func(*testbox){hold}, false, outcome.Held},
-		"held, and urgent":            {[]func(*testbox){hold, urgent}, false, outcome.Held},
-		"held, and by hand":           {[]func(*testbox){hold}, true, outcome.Held},
-		"outside the window":          {[]func(*testbox){closed}, false, outcome.Window},
+		"held":                        {[]func(*testbox){hold}, false, reason.Held},
+		"held, and urgent":            {[]func(*testbox){hold, urgent}, false, reason.Held},
+		"held, and by hand":           {[]func(*testbox){hold}, true, reason.Held},
+		"outside the window":          {[]func(*testbox){closed}, false, reason.Window},
 		"outside the window, urgent":  {[]func(*testbox){closed, urgent}, false, ""},
 		"outside the window, by hand": {[]func(*testbox){closed}, true, ""},
 		"the pointer expired meanwhile": {[]func(*testbox){func(b *testbox) {
 			change(b, func(s *contract.Staged) { s.ExpiresAt = contract.At(time.Now()) })
-		}}, false, outcome.Expired},
+		}}, false, reason.Expired},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)

@@ -10,9 +10,11 @@
 //
 // The attacker here is the service. It owns the folder, and can change it while it is copied. They want root to read
 // or to change a file that they can't touch themselves, to fill the disk or the memory, or to have root wait for ever.
-// So each entry is opened relative to an open folder, and no link is followed. Nobody but root can reach the copy.
+// So each entry is opened relative to an open folder, and no link in the folder is followed. Of the links that lead to
+// the folder, only root's are: see Locate. Nobody but root can reach the copy.
 //
-// Not promised: a hard link from outside the folder. It leads to the newer file after the exchange.
+// Not promised: a hard link from outside the folder, which leads to the newer file after the exchange; and what a
+// symbolic link in the folder leads to.
 package backup
 
 import (
@@ -23,7 +25,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -35,13 +36,12 @@ import (
 	"sluice/internal/layout"
 )
 
-// Age is how long a copy is kept.
-const Age = 7 * 24 * time.Hour
-
 const (
-	holder  = ".sluice-data" // ends the name of the folder with the copies
-	partial = ".partial"
-	locked  = ".lock"
+	holder    = ".sluice-data" // ends the name of the folder with the copies
+	partial   = ".partial"     // the copy that is being made
+	discarded = ".discarded"   // the copy that is being removed
+	givenUp   = ".given-up"    // made by the box's owner: the copy of the open roll is lost for good
+	locked    = ".lock"
 )
 
 // A Folder is one folder of a service.
@@ -53,15 +53,20 @@ type Folder struct {
 }
 
 // Open finds a folder of a service, which need not be there. Nobody but root may be able to change what is above it,
-// because root renames there. The error is intake.ErrRejected if somebody can.
+// because root renames there. The error is intake.ErrRejected if somebody can. If the folder is a link, Open does not
+// follow it.
 func Open(root layout.Root, disk *durable.Disk, folder string) (Folder, error) {
-	above, err := intake.OnlyRoots(root, path.Dir(folder))
+	parent, name := path.Split(strings.TrimRight(folder, "/"))
+	above, err := intake.OnlyRoots(root, parent)
 	if err != nil {
 		return Folder{}, fmt.Errorf("%q can't be kept: %w", folder, err)
 	}
-	at := path.Join(above, path.Base(folder))
+	at := path.Join(above, name)
 	return Folder{root, disk, at, root.Join(at)}, nil
 }
+
+// Path returns where the folder is on the box. There is no link above it.
+func (f Folder) Path() string { return f.path }
 
 // Holder returns the folder with the copies.
 func Holder(folder string) string {
@@ -81,6 +86,13 @@ const (
 
 func (f Folder) in(name string) string { return filepath.Join(Holder(f.at), name) }
 
+func (f Folder) openHolder() (*os.File, error) {
+	return os.OpenFile(Holder(f.at), unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+}
+
+// HasHolder reports whether the folder with the copies is there.
+func (f Folder) HasHolder() bool { return inode(Holder(f.at)) != 0 }
+
 // Inode returns the inode of the copy that is being made, by which Return knows it; 0 if there is none.
 func (f Folder) Inode() int64 { return inode(f.in(partial)) }
 
@@ -98,10 +110,11 @@ func (f Folder) lock(ctx context.Context) (*durable.Lock, error) {
 }
 
 // Begin makes a copy while the service runs. It needs not be whole: Complete copies again what has changed.
-// If there is no room, older copies go first. If that would not help, they stay, and the error is unix.ENOSPC.
-func (f Folder) Begin(ctx context.Context) error {
-	if _, err := os.Lstat(filepath.Dir(f.at)); errors.Is(err, fs.ErrNotExist) {
-		return nil // nor is there anything to go back to
+// If there is no room, older copies go, also those of siblings: the other folders of the same component. If that would
+// not help, they stay, and the error is unix.ENOSPC.
+func (f Folder) Begin(ctx context.Context, siblings ...Folder) error {
+	if err := f.makeParents(); err != nil {
+		return err
 	}
 	if err := f.disk.Mkdir(Holder(f.at), 0o700); err != nil {
 		return err
@@ -111,17 +124,22 @@ func (f Folder) Begin(ctx context.Context) error {
 		return err
 	}
 	defer lock.Release()
-	if err := f.erase(ctx, partial); err != nil {
-		return err
+	for _, leftover := range []string{partial, discarded, givenUp} {
+		if err := f.erase(ctx, leftover); err != nil {
+			return err
+		}
 	}
-	there, err := f.there()
+	there, err := f.copyable()
 	if err != nil {
 		return err
 	}
 	if !there { // a file says so
 		return f.disk.WriteFile(f.in(partial), nil, 0o600)
 	}
-	if err := f.makeRoom(ctx); err != nil {
+	if err := errors.Join(f.tryExchange(), f.erase(ctx, partial)); err != nil {
+		return err
+	}
+	if err := f.makeRoom(ctx, siblings); err != nil {
 		return err
 	}
 	if err := f.copy(ctx, false); err != nil {
@@ -130,8 +148,30 @@ func (f Folder) Begin(ctx context.Context) error {
 	return nil
 }
 
-// there reports whether there is a folder to be kept. DynamicUser= makes a link to another place, which is kept by
-// its own name.
+// tryExchange finds out now, and not on the way back, whether the filesystem can exchange two folders. NFS can't.
+func (f Folder) tryExchange() error {
+	a, b := f.in(partial+"/a"), f.in(partial+"/b")
+	if err := errors.Join(os.MkdirAll(a, 0o700), os.MkdirAll(b, 0o700)); err != nil {
+		return err
+	}
+	unflushed := *f.disk
+	unflushed.Scratch = true
+	err := unflushed.Exchange(a, b)
+	if errors.Is(err, unix.EINVAL) { // renameat2(2)
+		return fmt.Errorf("%q %w: its filesystem can't exchange two folders in one step", f.path, ErrUnfit)
+	}
+	return err
+}
+
+// copyable is there for a folder that is to be copied. Any link but that of DynamicUser= would hide the data.
+func (f Folder) copyable() (bool, error) {
+	if target, err := os.Readlink(f.at); err == nil && !f.leadsToPrivate(target) {
+		return false, fmt.Errorf("%q %w: it is a link, to %q", f.path, ErrUnfit, target)
+	}
+	return f.there()
+}
+
+// there reports whether there is a folder. DynamicUser= makes a link to another place, which is kept by its own name.
 func (f Folder) there() (bool, error) {
 	st, err := os.Lstat(f.at)
 	switch {
@@ -150,7 +190,7 @@ func (f Folder) there() (bool, error) {
 // Complete copies what has changed since Begin, and gives the copy its name. From then on it is whole, and on the
 // disk. The service must not run. It may be called again.
 func (f Folder) Complete(ctx context.Context, name string) error {
-	if inode(filepath.Dir(f.at)) == 0 || inode(f.in(name)) != 0 {
+	if inode(f.in(name)) != 0 {
 		return nil
 	}
 	lock, err := f.lock(ctx)
@@ -158,7 +198,7 @@ func (f Folder) Complete(ctx context.Context, name string) error {
 		return err
 	}
 	defer lock.Release()
-	there, err := f.there()
+	there, err := f.copyable()
 	if err != nil {
 		return err
 	}
@@ -176,10 +216,7 @@ func (f Folder) Complete(ctx context.Context, name string) error {
 // Recall is Return for a copy that an earlier roll has made. Going back from that is Return with the names swapped, and
 // the inode of what stands there now. 0 for the copy says that the folder was not known then: what is there is kept.
 func (f Folder) Recall(ctx context.Context, name, newer string, copied int64) error {
-	if inode(filepath.Dir(f.at)) == 0 {
-		return nil
-	}
-	if copied == 0 {
+	if copied == 0 && f.hasParent() {
 		if err := errors.Join(f.disk.Mkdir(Holder(f.at), 0o700), f.none(name)); err != nil {
 			return err
 		}
@@ -199,8 +236,8 @@ func (f Folder) none(name string) error {
 // inode of the copy: once it stands in its place, all is done, so that Return may be called again. Without a whole copy
 // nothing has started that could have changed the folder, so it stays.
 func (f Folder) Return(ctx context.Context, name, newer string, copied int64) error {
-	if inode(Holder(f.at)) == 0 {
-		return nil
+	if err := f.checkNotLost(name, newer, copied); err != nil || !f.HasHolder() {
+		return err
 	}
 	lock, err := f.lock(ctx)
 	if err != nil {
@@ -246,89 +283,47 @@ func (f Folder) Return(ctx context.Context, name, newer string, copied int64) er
 	return f.disk.Rename(f.in(name), f.in(newer))
 }
 
+// checkNotLost returns an error if the copy is nowhere: neither whole, nor unfinished, nor back in its place. Its disk
+// may not be mounted yet. To go on would start the old build on whatever the new one has left.
+func (f Folder) checkNotLost(name, newer string, copied int64) error {
+	if copied == 0 || f.Stands() == copied || f.Inode() == copied {
+		return nil
+	}
+	for _, trace := range []string{name, newer, givenUp} {
+		if inode(f.in(trace)) != 0 {
+			return nil
+		}
+	}
+	if !f.HasHolder() && inMemory(filepath.Dir(f.at)) { // it has gone at a boot, and the data with it
+		return nil
+	}
+	return fmt.Errorf("the copy of %q is not in %q. Mount its disk. If the copy is lost, go on with the data as it is: "+
+		"mkdir -p %q", f.path, Holder(f.path), path.Join(Holder(f.path), givenUp))
+}
+
+// inMemory reports whether a path is, or would be, on a filesystem that does not outlive a boot.
+func inMemory(at string) bool {
+	var st unix.Statfs_t
+	err := unix.Statfs(at, &st)
+	if errors.Is(err, unix.ENOENT) {
+		return inMemory(filepath.Dir(at))
+	}
+	return err == nil && (uint32(st.Type) == unix.TMPFS_MAGIC || uint32(st.Type) == unix.RAMFS_MAGIC)
+}
+
 // settle makes durable what a run has renamed that was cut before its fsync.
 func (f Folder) settle() error {
 	return errors.Join(f.disk.SyncFolder(filepath.Dir(f.at)), f.disk.SyncFolder(Holder(f.at)))
 }
 
-// A Kept is a copy that is whole.
-type Kept struct {
-	Path    string    `json:"path"`    // of the copy
-	Version string    `json:"version"` // that it belongs to
-	Began   time.Time `json:"began"`   // when the roll began that it was made for
-	Failed  bool      `json:"failed"`  // that version has written it, and then failed
-}
-
-// List returns the copies, the oldest first. Only root can see any.
-func (f Folder) List() ([]Kept, error) {
-	entries, err := os.ReadDir(Holder(f.at))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	var out []Kept
-	for _, e := range entries {
-		if version, began := parse(e.Name()); version != "" && e.IsDir() {
-			out = append(out, Kept{Holder(f.path) + "/" + e.Name(), version, began, strings.HasSuffix(e.Name(), failed)})
-		}
-	}
-	slices.SortFunc(out, func(a, b Kept) int { return a.Began.Compare(b.Began) })
-	return out, err
-}
-
-// parse reads what Name or Failed has made; "" for another name.
-func parse(name string) (version string, began time.Time) {
-	version, when, _ := strings.Cut(name, "@")
-	began, err := time.Parse(stamp, strings.TrimSuffix(when, failed))
-	if err != nil {
-		return "", began
-	}
-	return version, began
-}
-
 // Copied returns the inode of a copy, or of the file which says that there was no folder; 0 if there is neither.
 func (f Folder) Copied(name string) int64 { return inode(f.in(name)) }
 
+// HasCopy reports whether there is a whole copy of this name.
+func (f Folder) HasCopy(name string) bool {
+	st, err := os.Lstat(f.in(name))
+	return err == nil && st.IsDir()
+}
+
 // Stands returns the inode of what stands in the folder's place; 0 if there is nothing.
 func (f Folder) Stands() int64 { return inode(f.at) }
-
-// Prune removes copies that are older than Age, and what killed runs have left. No roll of the folder's component may
-// be open. With the last copy goes the folder that they were in.
-func (f Folder) Prune(ctx context.Context, now time.Time) error {
-	if inode(Holder(f.at)) == 0 {
-		return nil
-	}
-	lock, err := f.lock(ctx)
-	if err != nil {
-		return err
-	}
-	defer lock.Release()
-	entries, err := os.ReadDir(Holder(f.at))
-	if err != nil {
-		return err
-	}
-	left := 0
-	for _, e := range entries {
-		version, began := parse(e.Name())
-		switch {
-		case e.Name() == locked:
-		case version != "" && now.Sub(began) < Age: // also that there was none
-			left++
-		default:
-			err = errors.Join(err, f.erase(ctx, e.Name()))
-		}
-	}
-	if left > 0 || err != nil {
-		return err
-	}
-	return f.disk.RemoveTree(Holder(f.at))
-}
-
-// erase removes a copy. It belongs to a service, and may be large: ctx ends it.
-func (f Folder) erase(ctx context.Context, name string) error {
-	dir, err := os.OpenFile(Holder(f.at), unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return durable.Erase(dir, name, ctx.Err)
-}

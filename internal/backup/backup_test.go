@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/intake"
 	"sluice/internal/layout"
@@ -288,24 +289,20 @@ func TestRefuses(t *testing.T) {
 	})
 }
 
-// A full disk is told before anything is copied. Older copies make room, if that is enough.
+// A full disk is told before anything is copied. Copies stay if to remove them would not be enough.
 func TestRoom(t *testing.T) {
 	s, ctx := newShelf(t, "ext4"), context.Background() // of 32 MiB
-	s.write("db", strings.Repeat("x", 9<<20))
-	s.must(s.Begin(ctx))
-	s.must(s.Complete(ctx, Name("1.0", began)))
-	s.must(s.Begin(ctx)) // there is no room for a third one
-	s.must(s.Complete(ctx, Name("1.1", began.Add(time.Hour))))
-	if kept, err := s.List(); err != nil || len(kept) != 1 || kept[0].Version != "1.1" {
-		t.Errorf("kept are %v, %v", kept, err)
+	s.write("db", strings.Repeat("x", 3<<20))
+	for _, name := range []string{Name("1.0", began), Failed("1.1", began.Add(time.Hour))} {
+		s.must(s.Begin(ctx))
+		s.must(s.Complete(ctx, name))
 	}
-	s.write("more", strings.Repeat("x", 5<<20))
+	s.write("more", strings.Repeat("x", 11<<20))
 	if err := s.Begin(ctx); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("there is no room, and %v", err)
 	}
-	// To remove the last copy would not have helped.
-	if kept, _ := s.List(); len(kept) != 1 || inode(s.in(partial)) != 0 {
-		t.Errorf("%v is left", kept)
+	if s.versions() != "1.0 1.1" || inode(s.in(partial)) != 0 {
+		t.Errorf("%s is left", s.versions())
 	}
 }
 
@@ -320,7 +317,7 @@ func TestPrune(t *testing.T) {
 	for _, row := range []struct {
 		after time.Duration
 		left  int
-	}{{time.Hour, 2}, {Age, 1}, {Age + 2*time.Hour, 0}} {
+	}{{time.Hour, 2}, {contract.DataRetention, 1}, {contract.DataRetention + 2*time.Hour, 0}} {
 		s.must(s.Prune(ctx, began.Add(row.after)))
 		if kept, err := s.List(); err != nil || len(kept) != row.left || s.Inode() != 0 {
 			t.Errorf("after %s %v is left, %v", row.after, kept, err)

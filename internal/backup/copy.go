@@ -38,14 +38,37 @@ var ErrUnfit = errors.New("can't be copied")
 // Until then the times of a copied file are not its own. They say which file it was copied from, and in which state:
 // the time of its last change is the source's ctime, and that of its last access is the source's inode. Nobody can
 // set a ctime. So the second time sees what has changed since, without a list that could be lost or grow too long.
+// Where a ctime does not show every write, the second time reads all files: see ctimeShowsWrites.
 type copier struct {
 	ctx     context.Context
 	last    bool // the service is stopped
 	top     *os.File
 	entries int
-	linked  map[uint64]string // inodes of files with several names: where the first one is, below top
+	linked  map[fileID]string // files with several names: where the first one is, below top
 	size    int64             // of the filesystem
 	shares  bool              // files can share what they hold
+	fsType  uint32
+	looked  time.Time // before the entry that is being copied was looked at
+}
+
+// A fileID tells files apart. An inode alone does not: each subvolume of btrfs has its own numbers.
+type fileID struct {
+	major, minor uint32
+	inode        uint64
+}
+
+func idOf(st unix.Statx_t) fileID { return fileID{st.Dev_major, st.Dev_minor, st.Ino} }
+
+// ctimeShowsWrites reports whether every write to a file whose pages are clean changes its ctime. For a write through a
+// shared mapping that takes a filesystem which write-protects clean pages. It was measured on ext4, xfs and btrfs. On
+// tmpfs and ramfs pages are never clean, and on overlayfs sync_file_range(2) does not reach those of the layer below.
+// Any other filesystem is not trusted, nor is a file that is mapped without the page cache (DAX).
+func ctimeShowsWrites(fsType uint32, st unix.Statx_t) bool {
+	switch fsType {
+	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC:
+		return st.Attributes&unix.STATX_ATTR_DAX == 0
+	}
+	return false
 }
 
 // copy copies the folder to the copy that is being made.
@@ -64,7 +87,7 @@ func (f Folder) copyAll(ctx context.Context, last bool) error {
 		return err
 	}
 	defer above.Close()
-	kept, err := os.OpenFile(Holder(f.at), unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	kept, err := f.openHolder()
 	if err != nil {
 		return err
 	}
@@ -73,8 +96,8 @@ func (f Folder) copyAll(ctx context.Context, last bool) error {
 	if err := unix.Fstatfs(int(kept.Fd()), &fs); err != nil {
 		return err
 	}
-	c := &copier{ctx: ctx, last: last, top: kept, linked: map[uint64]string{}, size: int64(fs.Blocks) * fs.Bsize,
-		shares: f.shares()}
+	c := &copier{ctx: ctx, last: last, top: kept, linked: map[fileID]string{}, size: totalBytes(fs),
+		shares: f.shares(), fsType: uint32(fs.Type)}
 	st, err := look(above, filepath.Base(f.at))
 	if err == nil {
 		err = c.folder(above, filepath.Base(f.at), st, kept, partial, partial, 0)
@@ -92,11 +115,17 @@ func look(dir *os.File, name string) (st unix.Statx_t, err error) {
 	return st, err
 }
 
+var errNoOpenat2 = fmt.Errorf("%w: that needs the call openat2, which came with Linux 5.6", ErrUnfit)
+
 // open opens an entry of an open folder. The service could put a link, a FIFO or a mount there at any moment.
 func open(dir *os.File, name string, flags int) (*os.File, error) {
+	const always = unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_NOCTTY | unix.O_CLOEXEC | durable.LargeFile
 	fd, err := unix.Openat2(int(dir.Fd()), name, &unix.OpenHow{
-		Flags:   uint64(flags | unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_NOCTTY | unix.O_CLOEXEC),
+		Flags:   uint64(flags | always),
 		Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS | unix.RESOLVE_NO_XDEV})
+	if errors.Is(err, unix.ENOSYS) {
+		return nil, errNoOpenat2
+	}
 	if errors.Is(err, unix.EXDEV) {
 		return nil, fmt.Errorf("%w: something is mounted there", ErrUnfit)
 	}
@@ -209,6 +238,7 @@ func (e *entryError) Error() string { return fmt.Sprintf("%q: %s", e.path, e.err
 func (e *entryError) Unwrap() error { return e.err }
 
 func (c *copier) one(src *os.File, name string, dst *os.File, rel string, deep int) error {
+	c.looked = time.Now()
 	st, err := look(src, name)
 	if err != nil {
 		return err
@@ -223,7 +253,7 @@ func (c *copier) one(src *os.File, name string, dst *os.File, rel string, deep i
 	case kind == unix.S_IFDIR:
 		return c.folder(src, name, st, dst, name, rel, deep)
 	}
-	if first, known := c.linked[st.Ino]; known {
+	if first, known := c.linked[idOf(st)]; known {
 		return c.link(first, dst, name)
 	}
 	if !c.same(st, dst, name) {
@@ -253,7 +283,7 @@ func (c *copier) one(src *os.File, name string, dst *os.File, rel string, deep i
 		if len(c.linked) == maxLinked {
 			return fmt.Errorf("%w: more than %d files have several names", ErrUnfit, maxLinked)
 		}
-		c.linked[st.Ino] = rel
+		c.linked[idOf(st)] = rel
 	}
 	return err
 }
@@ -295,7 +325,7 @@ func (c *copier) file(src *os.File, name string, dst *os.File) (st unix.Statx_t,
 	// A write to a mapped page changes the ctime only if the page is clean. So all are cleaned first, and after the
 	// look: what is written from now on shows in the ctime.
 	const clean = unix.SYNC_FILE_RANGE_WAIT_BEFORE | unix.SYNC_FILE_RANGE_WRITE | unix.SYNC_FILE_RANGE_WAIT_AFTER
-	if !c.last {
+	if !c.last && ctimeShowsWrites(c.fsType, st) {
 		if err := unix.SyncFileRange(int(from.Fd()), 0, 0, clean); err != nil {
 			return st, err
 		}
@@ -413,7 +443,7 @@ func (c *copier) room(bytes int64) error {
 	if err := unix.Fstatfs(int(c.top.Fd()), &fs); err != nil {
 		return err
 	}
-	if int64(fs.Bavail)*fs.Bsize-bytes < c.size/spared {
+	if availableBytes(fs)-bytes < c.size/spared {
 		return fmt.Errorf("a copy would leave less than a %dth of the filesystem free: %w", spared, unix.ENOSPC)
 	}
 	return nil
@@ -485,128 +515,4 @@ func attributesOf(at string) ([]string, error) {
 		return nil, err
 	}
 	return strings.Split(strings.TrimRight(string(list[:size]), "\x00"), "\x00"), nil
-}
-
-// settled is how old the last change of a file must be so that a later one has another ctime: a filesystem may count
-// in whole seconds.
-const settled = 2 * time.Second
-
-// times gives a copy the times of its source or, the first time, those by which the second time knows it.
-func (c *copier) times(st unix.Statx_t, dst *os.File, name string) error {
-	times := []unix.Timespec{{Sec: st.Atime.Sec, Nsec: int64(st.Atime.Nsec)},
-		{Sec: st.Mtime.Sec, Nsec: int64(st.Mtime.Nsec)}}
-	if !c.last {
-		if times = known(st); time.Since(time.Unix(st.Ctime.Sec, int64(st.Ctime.Nsec))) < settled {
-			times = make([]unix.Timespec, 2) // it will be copied again
-		}
-	}
-	return unix.UtimesNanoAt(int(dst.Fd()), name, times, unix.AT_SYMLINK_NOFOLLOW)
-}
-
-// known are the times by which a copy is known.
-func known(st unix.Statx_t) []unix.Timespec {
-	const nano = 1e9
-	return []unix.Timespec{{Sec: int64(st.Ino / nano), Nsec: int64(st.Ino % nano)},
-		{Sec: st.Ctime.Sec, Nsec: int64(st.Ctime.Nsec)}}
-}
-
-// same reports whether there is a copy of this very file in this very state.
-func (c *copier) same(st unix.Statx_t, dst *os.File, name string) bool {
-	var is unix.Stat_t
-	err := unix.Fstatat(int(dst.Fd()), name, &is, unix.AT_SYMLINK_NOFOLLOW)
-	want := known(st)
-	return err == nil && c.last && is.Mode&unix.S_IFMT == uint32(st.Mode)&unix.S_IFMT && is.Size == int64(st.Size) &&
-		is.Atim == want[0] && is.Mtim == want[1]
-}
-
-// makeRoom returns ENOSPC if a copy has no room. Older copies go first, the oldest before the others, but only if that
-// helps: they may be all that is left of what a release had.
-func (f Folder) makeRoom(ctx context.Context) error {
-	need, err := f.needs(ctx)
-	if err != nil || need == 0 {
-		return err
-	}
-	free, err := f.free()
-	if err != nil || free >= need {
-		return err
-	}
-	kept, err := f.List()
-	if err != nil {
-		return err
-	}
-	holder, err := os.OpenFile(Holder(f.at), unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
-	if err != nil {
-		return err
-	}
-	defer holder.Close()
-	with := free
-	for _, k := range kept {
-		if err := measure(ctx, holder, filepath.Base(k.Path), 0, &with); err != nil {
-			return err
-		}
-	}
-	for ; with >= need && len(kept) > 0; kept = kept[1:] {
-		if err := f.erase(ctx, filepath.Base(kept[0].Path)); err != nil {
-			return err
-		}
-		if free, err = f.free(); err != nil || free >= need {
-			return err
-		}
-	}
-	return fmt.Errorf("a copy of %q needs %d MiB, and %d are left: %w", f.path, need>>20+1, max(0, free>>20), unix.ENOSPC)
-}
-
-// free returns how many bytes copies may still take.
-func (f Folder) free() (int64, error) {
-	var is unix.Statfs_t
-	err := unix.Statfs(Holder(f.at), &is)
-	return int64(is.Bavail)*is.Bsize - int64(is.Blocks)*is.Bsize/spared, err
-}
-
-// needs returns how many bytes a copy takes; 0 if the filesystem lets files share them.
-func (f Folder) needs(ctx context.Context) (bytes int64, _ error) {
-	above, err := os.OpenFile(filepath.Dir(f.at), unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
-	if err != nil {
-		return 0, err
-	}
-	defer above.Close()
-	if f.shares() {
-		return 0, nil
-	}
-	return bytes, measure(ctx, above, filepath.Base(f.at), 0, &bytes)
-}
-
-// measure adds what a folder takes. The service is at work: what can't be read now is not counted. So room asks again
-// while the folder is copied.
-func measure(ctx context.Context, above *os.File, name string, deep int, bytes *int64) error {
-	dir, err := open(above, name, unix.O_DIRECTORY)
-	if err != nil || deep == maxDepth {
-		return nil
-	}
-	defer dir.Close()
-	_ = each(dir, func(entry string) error {
-		st, err := look(dir, entry)
-		if err == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR {
-			return measure(ctx, dir, entry, deep+1, bytes)
-		}
-		if err == nil {
-			*bytes += int64(st.Blocks) * 512 // whatever the filesystem's blocks are (statx(2))
-		}
-		return ctx.Err()
-	})
-	return ctx.Err()
-}
-
-// shares reports whether two files can share what they hold, so that a copy takes neither room nor time.
-func (f Folder) shares() bool {
-	var fds [2]int
-	for i := range fds {
-		var err error
-		if fds[i], err = unix.Open(Holder(f.at), unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600); err != nil {
-			return false
-		}
-		defer unix.Close(fds[i])
-	}
-	_, err := unix.Write(fds[0], make([]byte, os.Getpagesize()))
-	return err == nil && unix.IoctlFileClone(fds[1], fds[0]) == nil
 }

@@ -2,6 +2,9 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +14,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // What a Task can do.
@@ -25,9 +29,9 @@ const (
 // A Task is one run of `recover data`. apply has not the rights for it, and must not have them.
 type Task struct {
 	Verb    string
-	Name    string // of the copies; for Complete, Return and Recall
-	Newer   string // what stands there is kept under this name; for Return and Recall
-	Folders []contract.Copy
+	Name    string          // of the copies; for Complete, Return and Recall
+	Newer   string          // what stands there is kept under this name; for Return and Recall
+	Folders []contract.Copy // for Begin and Complete, one that is in another is only checked: see Places.Inner
 }
 
 // names are how many names a task has before its folders.
@@ -75,31 +79,92 @@ func ParseTask(args []string) (Task, error) {
 	return t, nil
 }
 
-// Run does the task. An error that says deferred is the disk's, and begins with its word.
+// Writes returns the folders in which the task writes. They may not be there.
+func (t Task) Writes(root layout.Root) ([]string, error) {
+	var writes []string
+	for _, c := range t.outermost() {
+		f, err := Open(root, nil, c.Folder)
+		if err != nil {
+			return nil, err
+		}
+		above := path.Dir(f.path)
+		if t.Verb == Begin { // it makes what is missing
+			above = f.nearestAbove()
+		}
+		if above == "/" {
+			return nil, fmt.Errorf("%q can't be kept, because %q is not there: make it", f.path, path.Dir(f.path))
+		}
+		writes = append(writes, above)
+	}
+	return writes, nil
+}
+
+// outermost returns the folders that the task works on.
+func (t Task) outermost() []contract.Copy {
+	if t.Verb != Begin && t.Verb != Complete {
+		return t.Folders
+	}
+	return slices.DeleteFunc(slices.Clone(t.Folders), func(c contract.Copy) bool {
+		return slices.ContainsFunc(t.Folders, func(outer contract.Copy) bool { return isInner(c.Folder, outer.Folder) })
+	})
+}
+
+func isInner(at, outer string) bool { return at != outer && contract.Within(at, outer) }
+
+// Run does the task. An error that says deferred is the disk's, and begins with its code.
 func (t Task) Run(ctx context.Context, root layout.Root, disk *durable.Disk) error {
-	for _, c := range t.Folders {
+	err := t.run(ctx, root, disk)
+	if code := reason.OfDisk(err, ""); code != "" {
+		return outcome.Defer(code, "%w", err)
+	}
+	return err
+}
+
+func (t Task) run(ctx context.Context, root layout.Root, disk *durable.Disk) error {
+	copies := t.outermost()
+	var folders []Folder
+	for _, c := range copies {
 		f, err := Open(root, disk, c.Folder)
 		if err != nil {
 			return err
 		}
-		switch t.Verb {
-		case Begin:
-			err = f.Begin(ctx)
-		case Complete:
-			err = f.Complete(ctx, t.Name)
-		case Return:
-			err = f.Return(ctx, t.Name, t.Newer, c.Inode)
-		case Recall:
-			err = f.Recall(ctx, t.Name, t.Newer, c.Inode)
-		case Prune:
-			err = f.Prune(ctx, time.Now())
+		folders = append(folders, f)
+	}
+	var errs []error
+	for i, f := range folders {
+		siblings := slices.Concat(folders[:i], folders[i+1:])
+		err := t.runOn(ctx, f, copies[i].Inode, siblings)
+		if err != nil && t.Verb != Prune { // one folder's trouble must not keep the copies of the others for ever
+			return err
 		}
-		if word := outcome.DiskWord(err, ""); word != "" {
-			return outcome.Defer(word, "%w", err)
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+func (t Task) runOn(ctx context.Context, f Folder, copied int64, siblings []Folder) error {
+	switch t.Verb {
+	case Prune:
+		return f.Prune(ctx, time.Now())
+	case Recall:
+		return f.Recall(ctx, t.Name, t.Newer, copied)
+	case Return:
+		if err := f.Return(ctx, t.Name, t.Newer, copied); err != nil {
+			return err
 		}
-		if err != nil {
+		_ = f.dropIfUnchanged(ctx, t.Newer) // the data is back: a copy too many is no reason to leave its service down
+		return nil
+	}
+	for _, c := range t.Folders {
+		if !isInner(c.Folder, f.path) {
+			continue
+		}
+		if err := f.checkInner(c.Folder); err != nil {
 			return err
 		}
 	}
-	return nil
+	if t.Verb == Begin {
+		return f.Begin(ctx, siblings...)
+	}
+	return f.Complete(ctx, t.Name)
 }

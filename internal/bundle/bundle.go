@@ -39,21 +39,25 @@ type Info struct {
 	TarSize        int64
 }
 
-// Read reads a folder as a build. It completes the manifest with the files that it finds.
-func Read(dir string) (contract.Manifest, error) {
+// Read reads a folder as a build. It completes the manifest with the files that it finds, also in the
+// folders of inputs and reload.
+func Read(dir string) (contract.Manifest, error) { return readOn(contract.Here(), dir) }
+
+// readOn is Read on a machine of a platform.
+func readOn(host contract.Platform, dir string) (contract.Manifest, error) {
 	name := filepath.Join(dir, contract.ManifestName)
 	data, err := durable.ReadFile(name, contract.MaxManifest)
 	if err != nil {
 		return contract.Manifest{}, err
 	}
-	m, err := contract.Spoken.DecodeRecipe(data, contract.Here())
+	m, err := contract.Spoken.DecodeRecipe(data, host)
 	if err != nil {
 		return m, contract.In(name, err)
 	}
 	m.Files, m.Links = []contract.File{}, nil
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		rel, _ := filepath.Rel(dir, path)
-		if err != nil || e.IsDir() || rel == contract.ManifestName {
+		if err != nil || e.IsDir() || rel == contract.ManifestName || isFinderFile(host, path) {
 			return err
 		}
 		if e.Type() == fs.ModeSymlink {
@@ -71,7 +75,15 @@ func Read(dir string) (contract.Manifest, error) {
 		return m, err
 	}
 	sort.Slice(m.Files, func(i, j int) bool { return m.Files[i].Path < m.Files[j].Path })
-	if err := m.Check(); err != nil {
+	if m.Platform == host && !host.IsLinux() {
+		if m.Platform, err = inferPlatform(dir, m.Files); err != nil {
+			return m, contract.In(name, err)
+		}
+	}
+	if err = expandFolders(dir, &m); err == nil {
+		err = m.Check()
+	}
+	if err != nil {
 		return m, contract.In(name, contract.Locate(data, err))
 	}
 	return m, located(dir, unit.Check(m, reader(dir)))
@@ -111,6 +123,10 @@ func Pack(w io.Writer, dir string, m contract.Manifest, progress func(int64)) (I
 	raw := &counter{w: z, progress: progress}
 	t := tar.NewWriter(raw)
 	manifest := m.Encode()
+	if len(manifest) > contract.MaxManifest {
+		return info, fmt.Errorf("with all files of the folders in inputs and reload, its manifest is over %d bytes: leave "+
+			"out the inputs of a service that reads so many, and all files count", contract.MaxManifest)
+	}
 	info.ManifestSHA256 = contract.Sum(manifest)
 	if err := add(t, contract.ManifestName, 0o644, int64(len(manifest)), bytes.NewReader(manifest)); err != nil {
 		return info, err

@@ -40,7 +40,7 @@ func NameOf(source string) string {
 }
 
 var (
-	besideName = regexp.MustCompile(`[-_.]v?[0-9].*|[-_.](linux|amd64|arm64|x86_64|aarch64)\b.*|\.[a-z]+$`)
+	besideName = regexp.MustCompile(`[-_.]v?[0-9].*|[-_.](linux|amd64|arm64|x86_64|aarch64|armhf|armv7l?)\b.*|\.[a-z]+$`)
 	notInName  = regexp.MustCompile(`[^a-z0-9]+`)
 )
 
@@ -49,9 +49,10 @@ type draft struct {
 	source   string // what it is made of, as the operator has named it
 	dir      string // where it is made
 	name     string
-	version  string // which the operator or the package says; "" if only the program can tell
-	text     string // how the program prints that
-	platform contract.Platform
+	version  string            // which the operator or the package says; "" if only the program can tell
+	text     string            // how the program prints that
+	host     contract.Platform // of this machine
+	platform contract.Platform // of the program; that of this machine if there is none
 	enabled  []string          // the units that the package enables; all that can be, if it does not say
 	moved    map[string]string // paths of the package, and where they are on a box
 	said     []string          // what was guessed
@@ -73,13 +74,19 @@ func (d *draft) at(rel string) string {
 // package, or a folder with a program or with what a package installs. version is that of the bundle; "" to find
 // it out. From returns what it guessed, a line each. If it fails, there is no folder.
 func From(ctx context.Context, source, dir string, version contract.Version) (said []string, err error) {
+	return fromOn(ctx, contract.Here(), source, dir, version)
+}
+
+// fromOn is From on a machine of a platform.
+func fromOn(ctx context.Context, host contract.Platform, source, dir string, version contract.Version) (said []string,
+	err error) {
 	if _, err := os.Lstat(dir); err == nil {
-		return nil, outcome.Usage("there is a %q already: edit it, and run 'sluice bundle %[1]s'. For what is new in %q, "+
+		return nil, outcome.Guide("there is a %q already: edit it, and run 'sluice bundle %[1]s'. For what is new in %q, "+
 			"run 'sluice bundle -from %[2]s %[1]s%[3]s', and compare the two folders", dir, source, beside)
 	}
 	name, err := contract.Parse[contract.Component](NameOf(dir))
 	if err != nil {
-		return nil, outcome.Usage("%w. The folder's name is that of the component: 'sluice bundle -from %s NAME'", err,
+		return nil, outcome.Guide("%w. The folder's name is that of the component: 'sluice bundle -from %s NAME'", err,
 			source)
 	}
 	st, err := os.Stat(source)
@@ -88,7 +95,7 @@ func From(ctx context.Context, source, dir string, version contract.Version) (sa
 	}
 	in, _ := filepath.Abs(source)
 	if to, err := filepath.Abs(dir); err != nil || strings.HasPrefix(to, in+"/") { // it would copy itself
-		return nil, outcome.Usage("%q would be in %q itself: choose another place, such as 'sluice bundle -from "+
+		return nil, outcome.Guide("%q would be in %q itself: choose another place, such as 'sluice bundle -from "+
 			"%[2]s ../%[3]s'", dir, source, name)
 	}
 	// Nobody can guess its name: others may write there, too, and what they have made must not get into the bundle.
@@ -98,7 +105,7 @@ func From(ctx context.Context, source, dir string, version contract.Version) (sa
 	}
 	defer os.RemoveAll(work)
 	d := &draft{source: source, dir: filepath.Join(work, "bundle"), name: string(name), version: string(version),
-		platform: contract.Here(), moved: map[string]string{}}
+		host: host, platform: host, moved: map[string]string{}}
 	switch {
 	case st.IsDir():
 		err = d.folder(ctx, source)
@@ -139,6 +146,9 @@ func (d *draft) program(ctx context.Context, source string) error {
 		d.version = cmp.Or(d.version, inVersion(versionForm.FindString(strings.TrimSuffix(filepath.Base(source), jar))))
 		rel := d.name + jar
 		return errors.Join(d.copy(source, rel, 0o644), d.service(d.java(rel), "%S/"+d.name), d.manifest(ctx, ""))
+	}
+	if isForMacOS(source) {
+		return &outcome.UsageError{Err: errForMacOS(source)}
 	}
 	if !runs(source) {
 		return outcome.Usage("%q is no program for Linux, and no Debian package: unpack it, and give the folder", source)
@@ -188,9 +198,6 @@ func (d *draft) finish(ctx context.Context, program, folder string) error {
 		return err
 	}
 	at := filepath.Join(d.dir, filepath.FromSlash(program))
-	if p := PlatformOf(at); p != "" {
-		d.platform = p
-	}
 	if libraries := librariesOf(at); len(libraries) > 0 {
 		d.say("boxes must have the libraries that %s needs: %s. One that is linked statically needs none", program,
 			strings.Join(libraries, ", "))
@@ -224,6 +231,7 @@ func (d *draft) manifest(ctx context.Context, program string) error {
 	}
 	var lines []string
 	add := func(name, value string) { lines = append(lines, fmt.Sprintf("  %q: %s", name, value)) }
+	d.platform = cmp.Or(platformOf(filepath.Join(d.dir, filepath.FromSlash(program))), d.platform)
 	command, version, text := d.asks(ctx, program)
 	if command == nil && hasFiles(filepath.Join(d.dir, "bin")) {
 		command, text = []string{"bin/version"}, d.name // which stays the same in each release
@@ -235,7 +243,7 @@ func (d *draft) manifest(ctx context.Context, program string) error {
 	}
 	add("component", fmt.Sprintf("%q", d.name))
 	add("version", fmt.Sprintf("%q", version))
-	if d.platform != contract.Here() {
+	if d.platform != d.host {
 		add("platform", fmt.Sprintf("%q", d.platform))
 	}
 	if command != nil {
@@ -262,6 +270,9 @@ func (d *draft) manifest(ctx context.Context, program string) error {
 	} else if !ready {
 		d.say(`a release counts as good if its process stays up. If it listens, have boxes ask its port, in manifest.json: ` +
 			`"gate": {"probes": [{"tcp": "127.0.0.1:8080"}]}`)
+	}
+	if err := d.suggestReload(restart); err != nil {
+		return err
 	}
 	if len(units) > 0 {
 		add("units", "{\n"+strings.Join(units, ",\n")+"\n  }")
@@ -338,7 +349,7 @@ func (d *draft) asks(ctx context.Context, program string) (command []string, ver
 	version = cmp.Or(d.version, "1.0")
 	expects := cmp.Or(d.text, d.version)
 	at, err := filepath.Abs(filepath.Join(d.dir, filepath.FromSlash(program)))
-	if program == "" || err != nil || !d.platform.Runs(contract.Here()) || interpreter(at) != "" {
+	if program == "" || err != nil || !d.host.IsLinux() || !d.platform.Runs(d.host) || interpreter(at) != "" {
 		return nil, version, ""
 	}
 	for _, arg := range []string{"--version", "version", "-version", "-V", "-v"} {
@@ -402,7 +413,7 @@ func (d *draft) folder(ctx context.Context, source string) error {
 		}
 	}
 	if _, err := os.Stat(filepath.Join(source, contract.ManifestName)); err == nil {
-		return outcome.Usage("%q has a %s already: run 'sluice bundle %[1]s'", source, contract.ManifestName)
+		return outcome.Guide("%q has a %s already: run 'sluice bundle %[1]s'", source, contract.ManifestName)
 	}
 	program, start, err := d.starts(source)
 	if err != nil {
@@ -452,7 +463,7 @@ func (d *draft) starts(source string) (program, start string, _ error) {
 		return "", d.java(filepath.Base(jars[0])), nil
 	}
 	if len(found) > 1 {
-		return "", "", outcome.Usage("%q has several programs (%s): name the one that is the service, with 'sluice bundle "+
+		return "", "", outcome.Guide("%q has several programs (%s): name the one that is the service, with 'sluice bundle "+
 			"-from %[1]s %[3]s'", d.source, strings.Join(found, ", "), path.Base(found[0]))
 	}
 	return "", "", outcome.Usage("%q has no program, neither in it nor in bin/: run 'chmod +x' on that of the service, "+
@@ -508,7 +519,7 @@ func (d *draft) each(tree string, place func(rel string) string) error {
 			return err
 		}
 		to := place(rel)
-		if to == "" {
+		if to == "" || isFinderFile(d.host, filepath.Join(tree, rel)) {
 			return nil
 		}
 		from, link := rel, e.Type()&fs.ModeSymlink != 0
@@ -545,7 +556,7 @@ func (d *draft) each(tree string, place func(rel string) string) error {
 			d.say("left out: %s, since %s is there already", rel, to)
 			return nil
 		}
-		in, err := root.Open(from)
+		in, err := root.OpenFile(from, os.O_RDONLY|durable.LargeFile, 0)
 		if err != nil {
 			return err
 		}

@@ -1,15 +1,18 @@
 package bundle
 
 import (
-	"bytes"
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	"sluice/internal/contract"
+	"sluice/internal/systemd"
 )
 
 const (
@@ -17,32 +20,85 @@ const (
 	lintTime   = 20 * time.Second
 )
 
+// decisiveAnalyzer is the first systemd-analyze whose warnings fail a bundle. An older one lacks --recursive-errors,
+// and takes directives that most boxes know, such as ExecPaths=, for misspelt.
+const decisiveAnalyzer systemd.Release = 250
+
+// aboutThisMachine matches what systemd-analyze says of the machine, and not of the unit: here nothing runs.
+var aboutThisMachine = regexp.MustCompile(`is not executable: |Unit \S+ not found|Failed to (create|load) |` +
+	`is not found\.|Failed to connect to bus|SYSTEMD_|Proceeding anyway`)
+
+// checkUnits gets systemd's opinion of the units. It returns lines with what could not be checked.
+func checkUnits(ctx context.Context, tree string, m contract.Manifest) (unchecked []string, _ error) {
+	if len(m.UnitFiles()) == 0 {
+		return nil, nil
+	}
+	const what = "Not checked: whether all names in the units are spelt right. "
+	if _, err := exec.LookPath("systemd-analyze"); err != nil {
+		return []string{what + "This machine has no systemd-analyze"}, nil
+	}
+	release := analyzerRelease(ctx)
+	warnings := slices.DeleteFunc(lint(ctx, tree, m, release), aboutThisMachine.MatchString)
+	if !release.Before(decisiveAnalyzer) {
+		if len(warnings) > 0 {
+			return nil, fmt.Errorf("systemd-analyze verify says: %s", warnings[0])
+		}
+		return nil, nil
+	}
+	unchecked = []string{fmt.Sprintf("%sThis machine has systemd %d, which may not know all that a box does", what,
+		release)}
+	for _, warning := range warnings {
+		unchecked = append(unchecked, "systemd-analyze verify says: "+warning)
+	}
+	return unchecked, nil
+}
+
 // Lint checks the units with systemd-analyze, if this machine has it. Every line that
 // it prints is a warning: its exit status is 0 even for a misspelt directive.
 func Lint(ctx context.Context, tree string, m contract.Manifest) []string {
-	warnings := []string{}
 	if len(m.UnitFiles()) == 0 {
-		return warnings
+		return []string{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, lintTime)
-	defer cancel()
+	return lint(ctx, tree, m, analyzerRelease(ctx))
+}
+
+func lint(ctx context.Context, tree string, m contract.Manifest, release systemd.Release) []string {
 	if whole, err := filepath.Abs(tree); err == nil { // as systemd-analyze names the files
 		tree = whole
 	}
-	args := []string{"verify", "--man=no", "--recursive-errors=no"}
+	args := []string{"verify", "--man=no"}
+	recursive := release.Before(decisiveAnalyzer) // then it also judges the units of this machine that ours pull in
+	if !recursive {
+		args = append(args, "--recursive-errors=no")
+	}
 	for _, u := range m.UnitFiles() {
 		args = append(args, filepath.Join(tree, contract.UnitsFolder, u))
 	}
-	cmd := exec.CommandContext(ctx, "systemd-analyze", args...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH")} // without NOTIFY_SOCKET, or it could speak for this program
-	out, _ := cmd.CombinedOutput()
-	for line := range bytes.Lines(out) {
-		s := strings.TrimSpace(string(line))
+	warnings := []string{}
+	for line := range strings.Lines(analyze(ctx, args...)) {
+		s := strings.TrimSpace(line)
 		// It warns that the build's programs are missing. They are not installed yet.
 		if s == "" || strings.Contains(s, "/opt/sluice/"+string(m.Component)+"/") || len(warnings) == maxWarning {
 			continue
 		}
-		warnings = append(warnings, strings.ReplaceAll(s, tree+"/", ""))
+		if subject, _, _ := strings.Cut(s, ":"); !recursive || m.Ships(filepath.Base(subject)) {
+			warnings = append(warnings, strings.ReplaceAll(s, tree+"/", ""))
+		}
 	}
 	return warnings
+}
+
+func analyzerRelease(ctx context.Context) systemd.Release {
+	return systemd.ParseRelease(analyze(ctx, "--version"))
+}
+
+// analyze returns what systemd-analyze prints within lintTime.
+func analyze(ctx context.Context, args ...string) string {
+	ctx, cancel := context.WithTimeout(ctx, lintTime)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "systemd-analyze", args...)
+	// Without NOTIFY_SOCKET, or it could speak for this program. Release 247 would colour its lines even in a pipe.
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "SYSTEMD_LOG_COLOR=0"}
+	out, _ := cmd.CombinedOutput()
+	return string(out)
 }

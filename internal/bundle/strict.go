@@ -18,7 +18,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/outcome"
+	"sluice/internal/impact"
 	"sluice/internal/systemd"
 	"sluice/internal/unit"
 )
@@ -61,17 +61,21 @@ func checkRights(path string, mode fs.FileMode) error {
 	return nil
 }
 
-// aboutHere matches what systemd-analyze says of the machine, and not of the unit: here nothing runs.
-var aboutHere = regexp.MustCompile(`is not executable: |Unit \S+ not found|Failed to (create|load) |is not found\.|` +
-	`Failed to connect to bus|SYSTEMD_|Proceeding anyway`)
-
 // Check finds what a box, or its service manager, would have against a build that Read has read, or would
 // do with it that nobody can want. It runs the build's version command. It also returns lines with what
 // could not be checked on this machine, and with what the build lacks that nothing demands.
 func Check(ctx context.Context, dir string, m contract.Manifest) (notes []string, _ error) {
+	return checkOn(ctx, contract.Here(), dir, m)
+}
+
+// checkOn is Check on a machine of a platform.
+func checkOn(ctx context.Context, host contract.Platform, dir string, m contract.Manifest) (notes []string, _ error) {
 	units, err := unit.Open(m, reader(dir))
 	if err == nil {
 		err = units.Strict()
+	}
+	if err == nil {
+		err = checkScripts(dir, m)
 	}
 	if err != nil {
 		return nil, located(dir, err)
@@ -80,15 +84,82 @@ func Check(ctx context.Context, dir string, m contract.Manifest) (notes []string
 	if err != nil {
 		return nil, err
 	}
+	if files := unlisted(dir, m); files != "" {
+		advice = append(advice,
+			fmt.Sprintf("No service restarts or reloads if these change: %s. If one reads them, add them "+
+				"or their folder to its inputs or reload, or a mistake in them shows only at the next boot", files))
+	}
 	if idle := idle(dir, m); len(idle) > 0 {
 		advice = append(advice, fmt.Sprintf("No box can run %s: run 'chmod +x' on each program", strings.Join(idle, ", ")))
+	}
+	if foreign := forMacOS(dir, m); len(foreign) > 0 {
+		advice = append(advice, fmt.Sprintf("No box can run %s: build each for Linux, and not for macOS",
+			strings.Join(foreign, ", ")))
 	}
 	if heavy := heavy(dir, m); len(heavy) > 0 {
 		advice = append(advice, fmt.Sprintf("Boxes download much more for each update because of the debug information in "+
 			"%s: run 'strip -g' on it, or build a Go program with -ldflags=-w", strings.Join(heavy, ", ")))
 	}
-	unchecked, err := try(ctx, dir, m)
+	unchecked, err := try(ctx, host, dir, m)
 	return append(unchecked, advice...), err
+}
+
+// checkScripts refuses a command of the manifest that a shell would run, and the kernel does not.
+func checkScripts(dir string, m contract.Manifest) error {
+	if err := checkScript(dir, m.VersionCommand); err != nil {
+		return contract.Blame(err, "version_command")
+	}
+	for i, probe := range m.Gate.Probes {
+		if err := checkScript(dir, probe.Exec); err != nil {
+			return contract.Blame(err, "gate", "probes", i, "exec")
+		}
+	}
+	return nil
+}
+
+// returnInInterpreter matches a first line whose carriage return counts as a part of the interpreter's name.
+var returnInInterpreter = regexp.MustCompile(`^#! *(\S*/env +)?\S+\r\n`)
+
+func checkScript(dir string, command []string) error {
+	if len(command) == 0 {
+		return nil
+	}
+	switch line := firstLine(filepath.Join(dir, filepath.FromSlash(command[0]))); {
+	case strings.HasPrefix(line, elf.ELFMAG), strings.Contains(line, "\x00"): // no text
+	case !strings.HasPrefix(line, "#!"):
+		return fmt.Errorf("%q is text that does not begin with #!, so no box can run it: make #!/bin/sh its first bytes",
+			command[0])
+	case returnInInterpreter.MatchString(line):
+		return fmt.Errorf("%q has the line ends of Windows, so no box finds its interpreter: run 'dos2unix' on it",
+			command[0])
+	}
+	return nil
+}
+
+// firstLine returns the beginning of a file, up to and with its first line end; "" if it can't be read.
+func firstLine(name string) string {
+	f, err := os.Open(name)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	line, _ := bufio.NewReader(io.LimitReader(f, unix.PathMax)).ReadString('\n')
+	return line
+}
+
+// maxUnlisted is how many files the advice about them names.
+const maxUnlisted = 5
+
+// unlisted names the files for which no service restarts or reloads; "" if there are none.
+func unlisted(dir string, m contract.Manifest) string {
+	files := impact.Unlisted(impact.Build{Manifest: m, UnitFile: func(name string) []byte {
+		data, _ := reader(dir)(contract.UnitsFolder + name) // Check has read it before
+		return data
+	}})
+	if more := len(files) - maxUnlisted; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(files[:maxUnlisted], ", "), more)
+	}
+	return strings.Join(files, ", ")
 }
 
 // From when on debug information is worth a word.
@@ -131,75 +202,77 @@ func idle(dir string, m contract.Manifest) (out []string) {
 	return out
 }
 
+// forMacOS returns the programs in bin/ that somebody has forgotten to cross-compile.
+func forMacOS(dir string, m contract.Manifest) (out []string) {
+	for _, f := range m.Files {
+		if strings.HasPrefix(f.Path, "bin/") && isForMacOS(filepath.Join(dir, filepath.FromSlash(f.Path))) {
+			out = append(out, f.Path)
+		}
+	}
+	return out
+}
+
 // try checks a build with the programs of this machine. It returns lines with what could not be checked.
-func try(ctx context.Context, dir string, m contract.Manifest) (unchecked []string, _ error) {
+func try(ctx context.Context, host contract.Platform, dir string, m contract.Manifest) (unchecked []string, _ error) {
 	whole, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
-	why, err := checkVersion(ctx, whole, m)
+	why, err := checkVersion(ctx, host, whole, m)
 	if err != nil {
 		return nil, located(dir, err)
 	}
 	if why != "" {
 		unchecked = append(unchecked, fmt.Sprintf("Not checked: whether %s prints the version. %s", m.VersionCommand[0], why))
 	}
-	if len(m.UnitFiles()) == 0 {
-		return unchecked, nil
-	}
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		return append(unchecked, "Not checked: whether all names in the units are spelt right. This machine has no "+
-			"systemd-analyze"), nil
-	}
-	for _, said := range Lint(ctx, whole, m) {
-		if !aboutHere.MatchString(said) {
-			return unchecked, fmt.Errorf("systemd-analyze verify says: %s", said)
-		}
-	}
-	return unchecked, nil
+	ofUnits, err := checkUnits(ctx, whole, m)
+	return append(unchecked, ofUnits...), err
 }
 
 // checkVersion runs the version command, or says why it can't run on this machine.
-func checkVersion(ctx context.Context, dir string, m contract.Manifest) (whyNot string, _ error) {
+func checkVersion(ctx context.Context, host contract.Platform, dir string, m contract.Manifest) (whyNot string,
+	_ error) {
 	if len(m.VersionCommand) == 0 {
 		return "", nil
 	}
-	name, here := filepath.Join(dir, filepath.FromSlash(m.VersionCommand[0])), contract.Here()
-	if p := PlatformOf(name); p != "" && p != m.Platform {
+	name := filepath.Join(dir, filepath.FromSlash(m.VersionCommand[0]))
+	if isForMacOS(name) {
+		return "", contract.Blame(errForMacOS(m.VersionCommand[0]), "version_command")
+	}
+	if p := platformOf(name); p != "" && p != m.Platform {
 		return "", contract.Blame(fmt.Errorf(`%q is a program for %s: add "platform": %[2]q, or build it for %s`,
 			m.VersionCommand[0], p, m.Platform), "platform")
 	}
-	if !m.Platform.Runs(here) {
-		return fmt.Sprintf("This machine is %s, and the bundle is for %s", here, m.Platform), nil
+	if !host.IsLinux() { // a script might run here, but with other tools than on a box
+		return "This machine does not run Linux. Each box checks it before it changes anything", nil
+	}
+	if !m.Platform.Runs(host) {
+		return fmt.Sprintf("This machine is %s, and the bundle is for %s", host, m.Platform), nil
 	}
 	if lacks := interpreter(name); lacks != "" {
 		return "This machine has no " + lacks, nil
 	}
 	err := systemd.CheckVersion(ctx, &systemd.Offline{}, m, dir)
-	var e *outcome.Error
-	if !errors.As(err, &e) {
+	var wrong *systemd.VersionError
+	if !errors.As(err, &wrong) {
 		return "", err
 	}
-	if _, library, lacks := strings.Cut(e.Err.Error(), "error while loading shared libraries: "); lacks {
-		library, _, _ = strings.Cut(library, ":")
-		return "This machine has no " + library, nil
+	do := `correct the version, or add what the program prints, as in "version_text": "1.2"`
+	if wrong.Output.Err() != nil {
+		if missing := missingLibrary.FindStringSubmatch(wrong.Output.Text); missing != nil {
+			return "This machine has no " + missing[1], nil
+		}
+		do = "correct the command, or the version"
 	}
-	do := "correct the command, or the version"
-	if strings.Contains(e.Err.Error(), " does not print ") {
-		do = `correct the version, or add what the program prints, as in "version_text": "1.2"`
-	}
-	return "", contract.Blame(fmt.Errorf("%w. Boxes refuse that: %s", e.Err, do), "version_command")
+	return "", contract.Blame(fmt.Errorf("%w. Boxes refuse that: %s", wrong, do), "version_command")
 }
+
+// missingLibrary matches what the dynamic loader of glibc prints. Its exit status does not tell.
+var missingLibrary = regexp.MustCompile(`error while loading shared libraries: ([^:\s]+)`)
 
 // interpreter returns what runs a script, if this machine does not have that.
 func interpreter(name string) string {
-	f, err := os.Open(name)
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	line, _ := bufio.NewReaderSize(io.LimitReader(f, unix.PathMax), unix.PathMax).ReadString('\n')
-	script, is := strings.CutPrefix(line, "#!")
+	script, is := strings.CutPrefix(firstLine(name), "#!")
 	words := strings.Fields(script)
 	if !is || len(words) == 0 {
 		return ""
@@ -216,11 +289,6 @@ func interpreter(name string) string {
 	return ""
 }
 
-// machines are the platforms of Linux programs, as Go names them.
-var machines = map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64", elf.EM_ARM: "arm",
-	elf.EM_386:   "386",
-	elf.EM_RISCV: "riscv64", elf.EM_S390: "s390x", elf.EM_PPC64: "ppc64le", elf.EM_LOONGARCH: "loong64"}
-
 // librariesOf returns the shared libraries that a program needs.
 func librariesOf(name string) []string {
 	f, err := elf.Open(name)
@@ -230,17 +298,4 @@ func librariesOf(name string) []string {
 	defer f.Close()
 	libraries, _ := f.ImportedLibraries()
 	return libraries
-}
-
-// PlatformOf returns the platform that a program is built for; "" if it is none, or a script.
-func PlatformOf(name string) contract.Platform {
-	f, err := elf.Open(name)
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	if machine, known := machines[f.Machine]; known {
-		return contract.Platform("linux-" + machine)
-	}
-	return ""
 }

@@ -5,7 +5,7 @@
 package config
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -74,7 +74,12 @@ func (b *Box) Check() error {
 	if b.Label, err = labelOr(b.Label); err != nil {
 		return err
 	}
-	if _, err := contract.Parse[contract.Label](b.Label); err != nil {
+	return cmp.Or(b.checkNames(), b.checkNumbers())
+}
+
+// checkNames checks those that are set.
+func (b *Box) checkNames() error {
+	if _, err := contract.Parse[contract.Label](b.Label); b.Label != "" && err != nil {
 		return outcome.Config("SLUICE_LABEL: %w", err)
 	}
 	if _, err := contract.Parse[contract.Label](b.Fleet); b.Fleet != "" && err != nil { // nobody would hear such a box
@@ -83,7 +88,7 @@ func (b *Box) Check() error {
 	if b.Channel != "" && !contract.Channel(b.Channel).Valid() {
 		return outcome.Config("SLUICE_CHANNEL: %q is not the name of a channel", b.Channel)
 	}
-	return b.checkNumbers()
+	return nil
 }
 
 // labelOr returns the name of this box: its own, or the host's.
@@ -110,13 +115,20 @@ func (b *Box) checkNumbers() error {
 // not check the label, which only fetch uses: a host with an odd name can still be
 // updated.
 func LoadBox(root layout.Root) (Box, error) {
-	var b Box
-	set := flag.NewFlagSet("box.conf", flag.ContinueOnError)
-	b.Flags(set)
-	if err := Complete(set, root); err != nil {
+	b, err := readBox(root)
+	if err != nil {
 		return b, err
 	}
 	return b, b.checkNumbers()
+}
+
+// readBox is LoadBox without its check.
+func readBox(root layout.Root) (Box, error) {
+	var b Box
+	set := flag.NewFlagSet("box.conf", flag.ContinueOnError)
+	b.Flags(set)
+	err := Complete(set, root)
+	return b, err
 }
 
 // Complete sets the flags that are not set yet: from box.conf, and then from what is promoted.
@@ -201,14 +213,13 @@ func owner(root layout.Root) (b Box, there bool, _ error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return b, false, err
 	}
-	_ = ff.EnvParser(bytes.NewReader(data), func(key, value string) error {
+	eachSetting(data, func(key, value string) {
 		switch flagOf(key) {
 		case "label":
 			b.Label = value
 		case "channel":
 			b.Channel = value
 		}
-		return nil
 	})
 	b.Label, err = labelOr(b.Label)
 	return b, data != nil, err
@@ -267,7 +278,7 @@ type Component struct {
 	// installed them by hand.
 	Adopt []string
 	// Digest is of all this. When it changes, the cause may be gone why a promote was refused as
-	// foreign-file.
+	// foreign-file, or why its values could not be had.
 	Digest contract.Digest
 }
 
@@ -315,6 +326,12 @@ func component(root layout.Root, name contract.Component, own Box, promoted cont
 	}
 	for _, value := range slices.Sorted(maps.Keys(c.Values)) {
 		data = fmt.Appendf(data, "%s=%s\n", value, c.Values[value])
+	}
+	isSecret := func(value string) bool { return contract.SecretOf(value) != "" }
+	if slices.ContainsFunc(slices.Collect(maps.Values(c.Values)), isSecret) {
+		// Each setup has the secrets encrypted anew, under the same ids, and perhaps for this box at last.
+		set, _ := os.Readlink(root.Path(layout.Good, layout.Box))
+		data = append(data, set...)
 	}
 	c.Digest = contract.Sum(data)
 	c.Adopt = strings.Fields(adopt)

@@ -12,6 +12,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // A Window says when rolls may begin, by the clock on the wall of the box: `Sun 02:00 3h`. The days
@@ -120,7 +121,7 @@ func (w Window) ahead(t time.Time) time.Duration {
 // box, which restarts nothing, and has to be able to correct a wrong window.
 func MayRoll(root layout.Root, name contract.Component, urgent bool, now time.Time) error {
 	if Held(root, name) {
-		return outcome.Defer(outcome.Held, "the owner of this box has stopped updates: 'sluice resume' allows them")
+		return outcome.Defer(reason.Held, "the owner of this box has stopped updates: 'sluice resume' allows them")
 	}
 	if urgent || name == layout.Box {
 		return nil
@@ -134,7 +135,7 @@ func MayRoll(root layout.Root, name contract.Component, urgent bool, now time.Ti
 		return err
 	}
 	if open, next := b.Window.Open(now.In(local)); !open {
-		return outcome.Defer(outcome.Window, "it waits for %s", next.Format("Monday 15:04 MST"))
+		return outcome.Defer(reason.Window, "it waits for %s", next.Format("Monday 15:04 MST"))
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ import (
 // Limits.
 const (
 	headTime   = 10 * time.Second // for the head of a request
-	lingerTime = 5 * time.Second  // for a caller to stop sending what was refused
+	lingerTime = 5 * time.Second  // for a stranger to stop sending what was refused
 	strangers  = 1                // tries a second of an address that has not proved who it is
 	triesBurst = 10               // of these at once
 )
@@ -51,6 +51,7 @@ type Console struct {
 	tries     serve.Limits
 	guests    serve.Guests
 	stall     time.Duration
+	linger    time.Duration
 	reserving sync.Mutex // held while somebody gets room for an upload
 	mu        sync.Mutex
 	jobs      map[string]*job
@@ -108,7 +109,8 @@ func (c *Console) Run(ctx context.Context) (wait func(), err error) {
 	c.closing, c.jobs, c.uploads = closing, map[string]*job{}, map[string]*upload{}
 	c.sessions, c.windows, c.looking = map[contract.Digest]session{}, map[string]*window{}, make(chan struct{}, maxLooks)
 	c.taken = map[string]int{}
-	c.metrics, c.tries.Burst, c.stall = newMetrics(c), triesBurst, serve.StallTime
+	c.metrics, c.tries.Burst = newMetrics(c), triesBurst
+	c.stall, c.linger = serve.StallTime, lingerTime
 	// What a killed console has left. The folder above may hold what is somebody else's.
 	c.Folder = filepath.Join(c.Folder, workFolder)
 	if err := os.RemoveAll(c.Folder); err != nil {
@@ -140,7 +142,7 @@ func (c *Console) Server() *http.Server {
 			}
 			begun := out.Status != 0
 			if err != nil && r.Method != http.MethodGet {
-				defer early(out, body)()
+				defer c.early(out, body, who)()
 			}
 			switch {
 			case err == nil, begun:
@@ -164,12 +166,16 @@ func (c *Console) Server() *http.Server {
 
 // early lets an answer go out while its caller still sends what nobody wants any more. Call what it returns after the
 // answer: a connection that closed at once would be all that a proxy sees, and not the answer (RFC 9112, 9.6).
-func early(w http.ResponseWriter, body io.Reader) (end func()) {
+func (c *Console) early(w http.ResponseWriter, body io.Reader, who visitor) (end func()) {
 	control := http.NewResponseController(w)
 	w.Header().Set("Connection", "close")
 	_ = control.EnableFullDuplex() // otherwise net/http reads on before it answers
 	return func() {
-		if errors.Join(control.Flush(), control.SetReadDeadline(time.Now().Add(lingerTime))) == nil {
+		switch {
+		case control.Flush() != nil:
+		case who.Role != "": // nginx does not look for an answer as long as it has more to send, and can
+			_, _ = c.copySlowly(io.Discard, body, control)
+		case control.SetReadDeadline(time.Now().Add(c.linger)) == nil:
 			_, _ = io.Copy(io.Discard, body)
 		}
 	}

@@ -491,6 +491,8 @@ func TestUploads(t *testing.T) {
 	})
 	t.Run("too much, from a proxy that sends all before it listens", func(t *testing.T) {
 		const size = 20 << 20 // more than the kernel takes in between
+		defer func(was time.Duration) { d.console.linger = was }(d.console.linger)
+		d.console.linger = 0 // however long that takes
 		conn := d.sends(given, size)
 		_, err := conn.Write(make([]byte, size))
 		d.must(err)

@@ -17,6 +17,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 var (
@@ -141,7 +142,7 @@ func TestGolden(t *testing.T) {
 			*h.Components["edge"].Result = r
 			return h.Encode()
 		}, decode: func(b []byte) (any, error) { return Spoken.DecodeHeartbeat(b) }},
-		"contact-1.0": record(Contact{One, at, "store: x", map[Component]string{"edge": "spread"}}),
+		"contact-1.0": record(Contact{One, at, "store: x", map[Component]reason.Text{"edge": "spread"}}),
 		"manifest-1.0": {encode: sampleManifest().Encode, decode: func(b []byte) (any, error) {
 			return Spoken.DecodeManifest(b)
 		}},
@@ -150,6 +151,15 @@ func TestGolden(t *testing.T) {
 		}},
 		"manifest-links-1.1": {encode: linked(map[string]string{"lib/edge.so": "../bin/edge"}).Encode,
 			decode: func(b []byte) (any, error) { return Spoken.DecodeManifest(b) }},
+		"manifest-watch-1.2": {encode: func() []byte {
+			m := sampleManifest()
+			m.Gate.Probes = []Probe{{TCP: "127.0.0.1:8080", Watch: WatchRestart, Unit: m.Units.Restart[0].Unit}}
+			return m.Encode()
+		}, decode: func(b []byte) (any, error) { return Spoken.DecodeManifest(b) }},
+		"excused-1.0": record(Excused{One, Build{tuple, digest, ""}, []string{"tcp 127.0.0.1:8080"}}),
+		"probes-1.0": record(ProbeReport{One, at, 9000, []ProbeStatus{
+			{"tcp 127.0.0.1:8080", ProbePassing, at, "", 1, at, 4000},
+			{"exec bin/edge check", ProbeFailing, at, "exit status 1", 0, Time{}, 0}}}),
 		"hint-1.0": {encode: Hint{One, "1.0.0", at, false, at}.Encode, decode: func(b []byte) (any, error) {
 			return Spoken.DecodeHint(b)
 		}},
@@ -400,6 +410,7 @@ func TestManifestRules(t *testing.T) {
 		"may only list services":      func(m *Manifest) { m.Units.Restart[0].Unit = "edge.socket" },
 		"may only list timers":        func(m *Manifest) { m.Units.Quiesce = []string{"edge.socket"} },
 		"in both quiesce and restart": func(m *Manifest) { m.Units.Quiesce = []string{"edge.service"} },
+		"only an http probe has":      func(m *Manifest) { m.Gate.Probes[1].Status = 200 },
 		"exactly one of":              func(m *Manifest) { m.Gate.Probes[0].TCP = "127.0.0.1:1" },
 		"loopback address":            func(m *Manifest) { m.Gate.Probes[1].TCP = "192.0.2.1:80" },
 		"store together are over 15m0s": func(m *Manifest) {

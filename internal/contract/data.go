@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
@@ -13,6 +14,9 @@ import (
 
 // maxFolders is how many folders a manifest can list whose data goes back.
 const maxFolders = 16
+
+// DataRetention is how long a box keeps a copy of the data.
+const DataRetention = 7 * 24 * time.Hour
 
 // Data says which data of its services goes back with a build: what their units name with StateDirectory=, and
 // further folders. In JSON it is true, or a list of these folders.
@@ -46,6 +50,19 @@ func (d Data) MarshalJSONTo(to *jsontext.Encoder) error {
 var unkept = []string{"/opt/sluice", "/data/sluice", "/etc", "/home", "/root", "/run", "/tmp", "/var/tmp", "/dev",
 	"/proc", "/sys", "/usr", "/boot"}
 
+// Unkept returns the place without data that a path is in; "" if it is in none.
+func Unkept(at string) string {
+	for _, place := range unkept {
+		if Within(at, place) {
+			return place
+		}
+	}
+	return ""
+}
+
+// Within reports whether a clean path names a folder, or something in it.
+func Within(at, folder string) bool { return at == folder || strings.HasPrefix(at, folder+"/") }
+
 func (m Manifest) checkData() error {
 	if !m.Data.Kept {
 		return nil
@@ -64,10 +81,10 @@ func (m Manifest) checkData() error {
 			strings.ContainsFunc(f, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 			return fmt.Errorf("data: %q must be the absolute and clean path of a folder, and not one at the top", clip(f))
 		}
-		in := func(above string) bool { return f == above || strings.HasPrefix(f, above+"/") }
-		if at := slices.IndexFunc(unkept, in); at >= 0 {
-			return fmt.Errorf("data: %q can't be kept, because it is in %s", f, unkept[at])
+		if place := Unkept(f); place != "" {
+			return fmt.Errorf("data: %q can't be kept, because it is in %s", f, place)
 		}
+		in := func(above string) bool { return Within(f, above) }
 		if slices.ContainsFunc(slices.Concat(m.Data.Folders[:i], m.Data.Folders[i+1:]), in) {
 			return fmt.Errorf("data: %q is listed twice, or is in another folder of the list", f)
 		}

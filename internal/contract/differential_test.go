@@ -121,7 +121,8 @@ func pick[T any](r *rand.Rand, from []T) (T, bool) {
 var optional = strings.Fields(`
 deltas data links urgent expires_at refreshed_at version_command version_text units gate needs reads enable inert
 restart quiesce inputs pass_within soak probes tcp http status exec good proved result journal trial
-front label floors only twin forgotten values default pattern unfit before reload with_data returns downloaded`)
+front label floors only twin forgotten values default pattern unfit before reload with_data returns downloaded
+watch unit text failures passed_at passed_uptime_ms`)
 
 // fixed reports whether all members of an object are of its form: those of a map
 // are data.

@@ -84,7 +84,7 @@ type Speaks map[Ladder][]Step
 
 // Spoken says what this build can read.
 var Spoken = Speaks{
-	EnvelopeLadder: {{1, 0}}, PointerLadder: {{1, 3}}, ManifestLadder: {{1, 1}}, HintLadder: {{1, 0}},
+	EnvelopeLadder: {{1, 0}}, PointerLadder: {{1, 3}}, ManifestLadder: {{1, 2}}, HintLadder: {{1, 0}},
 	HeartbeatLadder: {{1, 0}}, RecordsLadder: {{1, 1}}, TrustLadder: {{1, 0}},
 	EnrolmentLadder: {{1, 0}}, BoxesLadder: {{1, 0}},
 }

@@ -5,9 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
-	"net/url"
 	"path"
 	"regexp"
 	"slices"
@@ -105,55 +102,13 @@ type Units struct {
 }
 
 // A Restart is a unit that is restarted if one of its inputs, or a component that the build needs, has changed.
+// Its lists have no folders: `sluice bundle` puts their files in their place.
 type Restart struct {
 	Unit   string   `json:"unit"`
 	Inputs []string `json:"inputs,omitzero"` // all files, if left out
 	// Reload are files, and components in needs, that the service reads anew when it is told to: if nothing else
 	// has changed, it goes on running.
 	Reload []string `json:"reload,omitzero" since:"1.1"`
-}
-
-// A Gate says what must become true after the restart, and stay true.
-type Gate struct {
-	PassWithin Duration `json:"pass_within,omitzero"`
-	Soak       Duration `json:"soak,omitzero"`
-	Probes     []Probe  `json:"probes,omitzero"`
-}
-
-// HearsStore is the time within which the box must hear its store; 0: it is not asked.
-func (g Gate) HearsStore() (window time.Duration) {
-	for _, p := range g.Probes {
-		window = max(window, time.Duration(p.Store))
-	}
-	return window
-}
-
-// Windows returns the times for the gate and the soak. minSoak is the shortest that the box allows.
-func (g Gate) Windows(minSoak time.Duration) (pass, soak time.Duration) {
-	soak = time.Duration(cmp.Or(g.Soak, DefaultSoak))
-	return time.Duration(cmp.Or(g.PassWithin, DefaultPassWithin)), max(soak, minSoak)
-}
-
-// A Probe is one question: exactly one of TCP, HTTP, Exec and Store. The first three are for a
-// service.
-type Probe struct {
-	TCP    string   `json:"tcp,omitzero"`
-	HTTP   string   `json:"http,omitzero"`
-	Status int      `json:"status,omitzero"` // of HTTP; 200 to 399, if left out
-	Exec   []string `json:"exec,omitzero"`
-	Store  Duration `json:"store,omitzero"` // within which the box must hear its store
-}
-
-func (p Probe) String() string {
-	switch {
-	case p.TCP != "":
-		return "tcp " + p.TCP
-	case p.HTTP != "":
-		return "http " + p.HTTP
-	case p.Store != 0:
-		return "store " + time.Duration(p.Store).String()
-	}
-	return "exec " + strings.Join(p.Exec, " ")
 }
 
 // DecodeManifest reads a manifest and checks its rules.
@@ -328,6 +283,10 @@ func (m Manifest) Ships(unit string) bool { return slices.Contains(m.UnitFiles()
 
 func (m Manifest) checkUnits() error {
 	restarts := make([]string, len(m.Units.Restart))
+	var files Index // most manifests name no inputs, and boxes read them often
+	if slices.ContainsFunc(m.Units.Restart, func(r Restart) bool { return len(r.Inputs)+len(r.Reload) > 0 }) {
+		files = m.Index()
+	}
 	for i, r := range m.Units.Restart {
 		restarts[i] = r.Unit
 		if !strings.HasSuffix(r.Unit, ".service") {
@@ -335,12 +294,12 @@ func (m Manifest) checkUnits() error {
 				clip(r.Unit)), "units", "restart", i, "unit")
 		}
 		for k, in := range r.Inputs {
-			if _, ok := m.File(in); !ok {
+			if !files.Has(in) {
 				return Blame(fmt.Errorf("%q is not a file of the bundle: correct the name, or add it", clip(in)), "units",
 					"restart", i, "inputs", k)
 			}
 		}
-		if err := m.checkReload(r); err != nil {
+		if err := m.checkReload(r, files); err != nil {
 			return Blame(err, "units", "restart", i, "reload")
 		}
 	}
@@ -396,71 +355,6 @@ func (m Manifest) checkCommand(argv []string) error {
 		if strings.ContainsAny(a, "\x00\n") {
 			return fmt.Errorf("%q has a control character: leave it out", clip(a))
 		}
-	}
-	return nil
-}
-
-func (m Manifest) checkGate() error {
-	const maxProbes = 16
-	pass, soak := m.Gate.Windows(0)
-	left := time.Duration(MaxGate)
-	for _, window := range []time.Duration{pass, soak, m.Gate.HearsStore()} {
-		if window > left { // compared one by one: a sum of three could overflow
-			return Blame(fmt.Errorf("pass_within, soak and the probe of the store together are over %s: make one shorter",
-				time.Duration(MaxGate)), "gate")
-		}
-		left -= window
-	}
-	if len(m.Gate.Probes) > maxProbes {
-		return Blame(fmt.Errorf("there are %d, but the limit is %d: leave some out", len(m.Gate.Probes), maxProbes), "gate",
-			"probes")
-	}
-	defaults := map[string]string{}
-	for name, v := range m.Values {
-		if v.Default != "" {
-			defaults[name] = v.Default
-		}
-	}
-	_, err := m.With(defaults)
-	return err
-}
-
-func (m Manifest) checkProbe(p Probe) error {
-	kinds := 0
-	for _, there := range []bool{p.TCP != "", p.HTTP != "", len(p.Exec) > 0, p.Store != 0} {
-		if there {
-			kinds++
-		}
-	}
-	if kinds != 1 {
-		return errors.New("a probe must have exactly one of tcp, http, exec and store")
-	}
-	if p.Status != 0 && (p.HTTP == "" || p.Status < 100 || p.Status > 599) {
-		return fmt.Errorf("probe %s: %d is not an HTTP status", p, p.Status)
-	}
-	switch {
-	case p.TCP != "":
-		return loopback(p.TCP)
-	case p.HTTP != "":
-		u, err := url.Parse(p.HTTP)
-		if err != nil || u.Scheme != "http" || u.User != nil || u.Fragment != "" || strings.ContainsAny(p.HTTP, " \r\n\t") {
-			return fmt.Errorf("probe %q must be a plain http:// URL", clip(p.HTTP))
-		}
-		host := u.Host
-		if u.Port() == "" {
-			host = net.JoinHostPort(u.Hostname(), "80")
-		}
-		return loopback(host)
-	case p.Store != 0:
-		return nil
-	}
-	return Blame(m.checkCommand(p.Exec), "exec")
-}
-
-func loopback(hostport string) error {
-	a, err := netip.ParseAddrPort(hostport)
-	if err != nil || !a.Addr().IsLoopback() {
-		return fmt.Errorf("probe of %q: it must be a loopback address and a port", clip(hostport))
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ var readers = map[string]func(Speaks, []byte) error{
 	"versions": readRecord[Versions],
 	"journal":  readRecord[Journal], "drift": readRecord[Drift], "trial": readRecord[Trial], "result": readRecord[Result],
 	"verdict": readRecord[Verdict], "pending": readRecord[Pending], "contact": readRecord[Contact],
-	"downloads": readRecord[Downloads],
+	"downloads": readRecord[Downloads], "excused": readRecord[Excused], "probes": readRecord[ProbeReport],
 }
 
 func readRecord[T Record](s Speaks, b []byte) error {
@@ -164,9 +164,9 @@ func TestMatrix(t *testing.T) {
 			"1.3": "%s 1.3: unsupported major (this sluice reads 2)", "2.0": "",
 			"3.0": "%s 3.0: unsupported major (this sluice reads 2)"},
 	}
-	// This build reads pointers as 1.3, manifests and records as 1.1, and of everything else 1.0.
+	// This build reads pointers as 1.3, manifests as 1.2, records as 1.1, and of everything else 1.0.
 	this := map[Ladder]map[string]string{}
-	for l, highest := range map[Ladder]string{PointerLadder: "1.3", ManifestLadder: "1.1", RecordsLadder: "1.1"} {
+	for l, highest := range map[Ladder]string{PointerLadder: "1.3", ManifestLadder: "1.2", RecordsLadder: "1.1"} {
 		this[l] = maps.Clone(want["1.0 only"])
 		for _, step := range []string{"1.1", "1.2", "1.3"} {
 			this[l][step] = strings.Replace(this[l][step], "(1.0 to 1.0)", "(1.0 to "+highest+")", 1)

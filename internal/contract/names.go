@@ -36,6 +36,9 @@ const Any Platform = "any"
 // Runs reports whether a build for p runs on a machine.
 func (p Platform) Runs(machine Platform) bool { return p == machine || p == Any }
 
+// IsLinux reports whether a machine of this platform can be a box. An operator's may be another.
+func (p Platform) IsLinux() bool { return strings.HasPrefix(string(p), "linux-") }
+
 // A Label names a box.
 type Label string
 

@@ -63,9 +63,9 @@ func (m Manifest) checkNeeds() error {
 }
 
 // checkReload checks what a service can read anew: files of the bundle, and components that it needs.
-func (m Manifest) checkReload(r Restart) error {
+func (m Manifest) checkReload(r Restart, files Index) error {
 	for i, in := range r.Reload {
-		_, file := m.File(in)
+		file := files.Has(in)
 		_, needed := m.Needs[Component(in)]
 		switch {
 		case !file && !needed:

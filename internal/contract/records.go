@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // Limits of plain documents.
@@ -25,7 +26,6 @@ const (
 
 	MaxEndedReason = 160      // bytes of the reason for how one of them ended
 	MaxLog         = 64 << 10 // bytes of what the services that failed logged last
-	MaxDriftText   = 16 << 10 // bytes of all texts of a drift record
 	MaxSerial      = 256      // bytes of control/serial
 	MaxVersions    = 64       // versions whose digests are remembered
 
@@ -36,14 +36,14 @@ const (
 
 // Clip turns any bytes into one line of valid text with at most MaxReason bytes.
 // Reasons contain what services log, and a service can log anything.
-func Clip(s string) string { return clipTo(MaxReason, s) }
+func Clip[T ~string](s T) T { return clipTo(MaxReason, s) }
 
-func clipTo(most int, s string) string {
-	s = strings.ReplaceAll(strings.ToValidUTF8(s, "\uFFFD"), "\n", "; ")
+func clipTo[T ~string](most int, text T) T {
+	s := strings.ReplaceAll(strings.ToValidUTF8(string(text), "\uFFFD"), "\n", "; ")
 	if len(s) <= most {
-		return s
+		return T(s)
 	}
-	return strings.ToValidUTF8(s[:most-len("…")], "") + "…"
+	return T(strings.ToValidUTF8(s[:most-len("…")], "") + "…")
 }
 
 // plain reads a document that nobody signs.
@@ -235,20 +235,20 @@ type Phase string
 
 // A Journal describes the roll that is open.
 type Journal struct {
-	Schema    Step      `json:"schema"`
-	ID        string    `json:"id"`
-	Component Component `json:"component"`
-	Phase     Phase     `json:"phase"`
-	Node      string    `json:"node"` // the node that is being changed, or ""
-	Target    Build     `json:"target"`
-	Good      *Build    `json:"good,omitzero"`    // absent: a first install
-	WasActive []string  `json:"was_active"`       // units that were active when it began
-	Off       []string  `json:"off,omitzero"`     // units that the owner of the box has disabled or masked
-	Failing   []string  `json:"failing,omitzero"` // probes of the good build that failed before anything changed
-	Reason    string    `json:"reason"`
-	Tries     int       `json:"tries"`
-	StartedAt Time      `json:"started_at"`
-	Worker    string    `json:"worker"` // who is at work on it: the boot, a slash, the process
+	Schema    Step        `json:"schema"`
+	ID        string      `json:"id"`
+	Component Component   `json:"component"`
+	Phase     Phase       `json:"phase"`
+	Node      string      `json:"node"` // the node that is being changed, or ""
+	Target    Build       `json:"target"`
+	Good      *Build      `json:"good,omitzero"`    // absent: a first install
+	WasActive []string    `json:"was_active"`       // units that were active when it began
+	Off       []string    `json:"off,omitzero"`     // units that the owner of the box has disabled or masked
+	Failing   []string    `json:"failing,omitzero"` // what was wrong with the good build: see roll.examine
+	Reason    reason.Text `json:"reason"`
+	Tries     int         `json:"tries"`
+	StartedAt Time        `json:"started_at"`
+	Worker    string      `json:"worker"` // who is at work on it: the boot, a slash, the process
 	// Data are the copies of what the services own, which go back with the good build.
 	Data []Copy `json:"data,omitzero" since:"1.1"`
 	// Returns names the copies that the target has its own data from. Then Data are no copies, but what stood there.
@@ -266,7 +266,7 @@ type Result struct {
 	Schema Step `json:"schema"`
 	Tuple
 	Outcome outcome.Outcome `json:"outcome"`
-	Reason  string          `json:"reason"`
+	Reason  reason.Text     `json:"reason"`
 	Attempt int             `json:"attempt"`
 	Config  Digest          `json:"config"` // of the component's .conf
 	At      Time            `json:"at"`
@@ -287,10 +287,13 @@ type Result struct {
 type Ended struct {
 	Tuple
 	Outcome    outcome.Outcome `json:"outcome"`
-	Reason     string          `json:"reason"` // at most MaxEndedReason bytes
+	Reason     reason.Text     `json:"reason"` // at most MaxEndedReason bytes
 	At         Time            `json:"at"`
 	Downloaded int64           `json:"downloaded,omitzero"` // as in a Result
 }
+
+// Began returns when the box began what has ended so.
+func (r Result) Began() Time { return At(r.At.Add(-time.Duration(r.TookMS+1) * time.Millisecond)) }
 
 // Ended returns the result without its details.
 func (r Result) Ended() Ended {
@@ -302,31 +305,25 @@ func (r Result) Endings() []Ended {
 	return append([]Ended{r.Ended()}, r.Before[:min(len(r.Before), MaxBefore)]...)
 }
 
-// OldValues says why the good build keeps its old values; "" if it has those that are promoted.
-func (r *Result) OldValues() string {
+// OldValues says why the good build keeps its old values; the zero value if it has those that are promoted.
+func (r *Result) OldValues() reason.Reason {
 	if r == nil || r.Unfit == nil {
-		return ""
+		return reason.Reason{}
 	}
 	if r.Unfit.Outcome == outcome.Deferred { // it waits, or one is missing
-		return r.Unfit.Reason
+		return r.Unfit.Reason.First()
 	}
-	return fmt.Sprintf("%s: it keeps its old values: %s", outcome.Values, r.Unfit.Reason)
-}
-
-// Word returns the stable word that the reason begins with.
-func (r Result) Word() outcome.Word {
-	word, _, _ := strings.Cut(r.Reason, ":")
-	return outcome.Word(word)
+	return reason.Of(reason.Values, "it keeps its old values: %s", r.Unfit.Reason)
 }
 
 // Terminal reports whether the box must not try the promote again. config is the
 // current digest of the component's .conf. If it has changed since a refusal as
 // foreign-file, the box's owner may have fixed the cause.
 func (r Result) Terminal(config Digest) bool {
-	if r.Outcome == outcome.Refused && r.Word() == outcome.ForeignFile && r.Config != config {
+	if r.Outcome == outcome.Refused && r.Reason.Code() == reason.ForeignFile && r.Config != config {
 		return false
 	}
-	return outcome.Terminal(r.Outcome, r.Word(), r.Attempt)
+	return outcome.Terminal(r.Outcome, r.Reason.Code(), r.Attempt)
 }
 
 // A Trial is a self-update of the pipeline that must still prove itself in use. It ends
@@ -340,52 +337,17 @@ type Trial struct {
 	Proved     bool    `json:"proved,omitzero"` // stage has done its part of the proof, apply has not
 }
 
-// A Drift lists what differs from the good build of a component. If the good set is
-// damaged, fetch downloads it again.
-type Drift struct {
-	Schema     Step       `json:"schema"`
-	At         Time       `json:"at"`
-	Applied    Time       `json:"applied,omitzero"` // when the build was applied that the refs are of
-	SetDamaged bool       `json:"set_damaged"`
-	Refs       []DriftRef `json:"refs"`
-}
-
-// A NodeState says how a node of the good build is.
-type NodeState string
-
-// The states of a node.
-const (
-	NodeUp      NodeState = "up"      // put back lately
-	NodeDown    NodeState = "down"    // a service that does not run
-	NodeLooping NodeState = "looping" // a service that fails again and again
-	NodeDrifted NodeState = "drifted" // anything else that is missing
-	NodeDamaged NodeState = "damaged" // a file of the set
-	NodeChanged NodeState = "changed" // by the owner of the box: it stays so
-	NodeUnknown NodeState = "unknown" // could not be looked at
-)
-
-// A DriftRef is one node that is not as the good build made it, or was not lately.
-type DriftRef struct {
-	Ref   string    `json:"ref"`
-	State NodeState `json:"state"`
-	Text  string    `json:"text"`
-	Since Time      `json:"since,omitzero"` // in this state
-	Tries int       `json:"tries,omitzero"` // how often root has put it back since it last stayed up
-	Tried Time      `json:"tried,omitzero"` // the last time
-	Stale bool      `json:"stale,omitzero"` // it runs with something that has been put back since it was started
-}
-
 // A Verdict is verify's result for a download. Root does not rely on it.
 type Verdict struct {
-	Schema     Step     `json:"schema"`
-	Version    Version  `json:"version"`
-	PromotedAt Time     `json:"promoted_at"`
-	Key        string   `json:"key"`
-	SHA256     Digest   `json:"sha256"`
-	Verdict    string   `json:"verdict"`
-	Reason     string   `json:"reason"`
-	Warnings   []string `json:"warnings"`
-	Attempt    int      `json:"attempt"`
+	Schema     Step        `json:"schema"`
+	Version    Version     `json:"version"`
+	PromotedAt Time        `json:"promoted_at"`
+	Key        string      `json:"key"`
+	SHA256     Digest      `json:"sha256"`
+	Verdict    string      `json:"verdict"`
+	Reason     reason.Text `json:"reason"`
+	Warnings   []string    `json:"warnings"`
+	Attempt    int         `json:"attempt"`
 }
 
 // The verdicts.
@@ -393,20 +355,6 @@ const (
 	VerdictGood     = "good"
 	VerdictBad      = "bad"      // the bytes are no good: fetch downloads them again
 	VerdictDeferred = "deferred" // verify could not tell
-)
-
-// A Wait is what fetch waits for before a promote goes on. A heartbeat says it in
-// pending, unless there is a cause to tell.
-type Wait string
-
-// What fetch waits for.
-const (
-	WaitSpread Wait = "spread"      // the box's part of the spread
-	WaitBundle Wait = "downloading" // the store
-	WaitRoot   Wait = "asked"       // an answer of root, which was asked through verify
-	WaitRetry  Wait = "retry"       // something failed: the time to try again
-	WaitGone   Wait = "leaving"     // apply, to remove the component
-	WaitValues Wait = "new-values"  // apply, to give the good build what is promoted for it now
 )
 
 // A Pending is what fetch waits for. fetch writes it for itself, and reads it after a restart.
@@ -433,10 +381,10 @@ type Download struct {
 
 // A Contact is what fetch tells the box's owner about the store. It is lost at boot.
 type Contact struct {
-	Schema  Step                 `json:"schema"`
-	At      Time                 `json:"at"`      // when the store last answered; zero: not yet
-	Trouble string               `json:"trouble"` // why it does not answer, or ""
-	Waits   map[Component]string `json:"waits"`   // what each component waits for, as in the heartbeat
+	Schema  Step                      `json:"schema"`
+	At      Time                      `json:"at"`      // when the store last answered; zero: not yet
+	Trouble string                    `json:"trouble"` // why it does not answer, or ""
+	Waits   map[Component]reason.Text `json:"waits"`   // what each component waits for, as in the heartbeat
 }
 
 func (Seen) record()      {}
@@ -494,7 +442,7 @@ type ComponentStatus struct {
 	Channel    string        `json:"channel"` // "" if the box's configuration can't be read
 	Running    string        `json:"running"` // "" if nothing is applied
 	Target     string        `json:"target"`  // "" if no pointer has been read
-	Pending    string        `json:"pending"` // why it waits, or else a Wait; "" if it does not
+	Pending    reason.Text   `json:"pending"` // what it waits for, and what keeps it from going on
 	Held       bool          `json:"held"`
 	Result     *Result       `json:"result,omitzero"`
 	Downloaded int64         `json:"downloaded"` // bytes, for the last promote
@@ -624,7 +572,7 @@ type Token struct {
 	Role  Role     `json:"role,omitzero"`
 	Only  []Target `json:"only,omitzero"`  // what a build server may promote; empty: everything
 	Until Time     `json:"until,omitzero"` // it counts before this time
-	By    Label    `json:"by,omitzero"`    // who let him in, through the console; "" on its own machine
+	By    Label    `json:"by,omitzero"`    // who let it in, through the console; "" on its own machine
 }
 
 // A Role says what somebody may do at a console.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // Limits of values.
@@ -104,11 +105,11 @@ func (m Manifest) Environment(promoted map[string]string) (file []byte, _ Digest
 			if m.Values[name].Secret {
 				how = " -secret"
 			}
-			return nil, "", outcome.Defer(outcome.Needs, "%s %s needs a value for %s: run 'sluice set %[1]s.%[3]s%[4]s'",
+			return nil, "", outcome.Defer(reason.Needs, "%s %s needs a value for %s: run 'sluice set %[1]s.%[3]s%[4]s'",
 				m.Component, m.Version, name, how)
 		}
 		if err := m.Values[name].Takes(value); err != nil {
-			return nil, "", outcome.Defer(outcome.Values, "%s %s does not take the value of %s: %w", m.Component, m.Version,
+			return nil, "", outcome.Defer(reason.Values, "%s %s does not take the value of %s: %w", m.Component, m.Version,
 				name, err)
 		}
 		if m.Values[name].Secret {
@@ -119,7 +120,7 @@ func (m Manifest) Environment(promoted map[string]string) (file []byte, _ Digest
 		file = fmt.Appendf(file, "%s=\"%s\"\n", name, escaped.ReplaceAllString(value, `\$0`))
 	}
 	if _, err := m.With(values); err != nil {
-		return nil, "", outcome.Defer(outcome.Values, "%s %s does not take its values: %w", m.Component, m.Version, err)
+		return nil, "", outcome.Defer(reason.Values, "%s %s does not take its values: %w", m.Component, m.Version, err)
 	}
 	return file, Sum(file), nil
 }

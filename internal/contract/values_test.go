@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // valued is a manifest that declares values.
@@ -73,15 +73,15 @@ func TestEnvironment(t *testing.T) {
 	for name, c := range map[string]struct {
 		promoted map[string]string
 		want     string
-		word     outcome.Word
+		word     reason.Code
 	}{
 		"defaults": {map[string]string{"A": "x", "OTHER": "y"}, "A=\"x\"\nHOST=\"127.0.0.1\"\nPORT=\"8080\"\n",
 			""},
 		"what systemd escapes": {map[string]string{"A": "\"\\`$ '#;"},
 			"A=\"\\\"\\\\\\`\\$ '#;\"\nHOST=\"127.0.0.1\"\nPORT=\"8080\"\n", ""},
-		"one is missing":         {nil, "", outcome.Needs},
-		"one does not match":     {map[string]string{"A": "x", "PORT": "http"}, "", outcome.Values},
-		"a probe leaves the box": {map[string]string{"A": "x", "HOST": "192.0.2.1"}, "", outcome.Values},
+		"one is missing":         {nil, "", reason.Needs},
+		"one does not match":     {map[string]string{"A": "x", "PORT": "http"}, "", reason.Values},
+		"a probe leaves the box": {map[string]string{"A": "x", "HOST": "192.0.2.1"}, "", reason.Values},
 	} {
 		t.Run(name, func(t *testing.T) {
 			file, digest, err := m.Environment(c.promoted)

@@ -7,11 +7,11 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/bits"
-	"strings"
 	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // An Action is what a promote means to a box.
@@ -81,11 +81,11 @@ func Request(in In, hint contract.Hint) (Action, string) {
 		return Ignore, fmt.Sprintf("the promote of %s is older than what root has verified on channel %s", p.PromotedAt,
 			p.Channel)
 	case hint.PromotedAt.Before(p.PromotedAt.Time):
-		return Nothing, string(outcome.StaleHint) + ": the channel has moved on"
+		return Nothing, string(reason.Of(reason.StaleHint, "the channel has moved on").Text())
 	case in.Damaged && mendable && hint.Version == good.Version:
 		return Mend, "the good set is damaged"
 	case hint.Version != target.Version:
-		return Nothing, string(outcome.StaleHint) + ": the pointer names another version"
+		return Nothing, string(reason.Of(reason.StaleHint, "the pointer names another version").Text())
 	}
 	return Promote(in, target)
 }
@@ -101,6 +101,8 @@ func Promote(in In, target contract.Build) (Action, string) {
 		return Ignore, fmt.Sprintf("it is of channel %s, the box follows %s", target.Channel, in.Channel)
 	case target.PromotedAt.Before(watermark.Time):
 		return Ignore, "a newer promote has been seen"
+	case ended && in.Applied == nil && (in.Result.Outcome == outcome.Applied || in.Result.Outcome == outcome.Noted):
+		return Update, "the build that it brought is lost"
 	case ended && in.Result.Terminal(in.Config) && in.Result.Values == target.Values:
 		return Nothing, "ended here as " + string(in.Result.Outcome)
 	case in.Applied == nil || !in.Applied.SameFiles(target): // its values are a matter of Revalue
@@ -128,23 +130,6 @@ func Revalue(in In, values contract.Digest) (Action, string) {
 		return Nothing, "does not work with the values that are promoted"
 	}
 	return Update, "runs with other values than are promoted"
-}
-
-// Revisit reports whether apply is to look again, because values have changed since it did: those of
-// the good build, or of a staged one that has ended here. "" stands for values that can't be had.
-// With retry, also because it could not do it then.
-func Revisit(in In, good contract.Digest, staged *contract.Staged, retry bool) bool {
-	if in.Applied != nil {
-		last, again := in.Applied.Values, false
-		if in.Result != nil && in.Result.Unfit != nil {
-			last, again = in.Result.Unfit.Values, retry && good != "" && !in.Result.Unfit.Terminal(in.Config)
-		}
-		if good != last || again {
-			return true
-		}
-	}
-	return staged != nil && in.Result != nil && in.Result.Tuple.Equal(staged.Tuple) &&
-		in.Result.Outcome != outcome.Applied && in.Result.Outcome != outcome.Noted && in.Result.Values != staged.Values
 }
 
 // target is the build that the pointer is for. Its values are known to apply alone. To the others
@@ -206,11 +191,18 @@ func Conclude(last *contract.Result, r contract.Result) contract.Result {
 	// A roll that was cut, and then waits for something, is still the one that was cut
 	// so often: a build that takes the machine down with it would be tried for ever if a
 	// deferral forgot that.
-	case last.Outcome == outcome.RolledBack && r.Outcome == outcome.Deferred:
-		before, _, _ := strings.Cut(last.Reason, sinceThen)
-		r.Outcome, r.Attempt, r.Reason = last.Outcome, last.Attempt, contract.Clip(before+sinceThen+r.Reason)
+	case last.Outcome == outcome.RolledBack && r.Outcome == outcome.Deferred && !wantedAgain(*last, r):
+		r.Outcome, r.Attempt = last.Outcome, last.Attempt
+		r.Reason = contract.Clip(reason.List{last.Reason.First(), r.Reason.First()}.Text())
 	}
 	return r
+}
+
+// wantedAgain reports whether a promote that had ended for good waits for a new try, say with other values. Then it
+// must not look ended. With the same values, tries that are used up stay so.
+func wantedAgain(last, deferral contract.Result) bool {
+	usedUp := last.Reason.Code().Entry().Retry == reason.RetryLimited && last.Values == deferral.Values
+	return last.Terminal(deferral.Config) && !usedUp
 }
 
 // Revalued returns what result.json says after the good build was to get other values, given what
@@ -234,8 +226,6 @@ func Revalued(last *contract.Result, r contract.Result) contract.Result {
 	out.Unfit = &r
 	return out
 }
-
-const sinceThen = "; since then deferred, "
 
 // Attempt is the number that the next result of a promote bears, if it has this
 // outcome.
@@ -324,7 +314,7 @@ func Backoff(attempts int) time.Duration {
 // retry: fetch waits as long, from when it reads the result.
 func Rest(last *contract.Result, t contract.Tuple, now time.Time) time.Duration {
 	if last == nil || !last.Tuple.Equal(t) || now.Before(last.At.Time) || // the clock has moved
-		last.Word() != outcome.DigestMismatch && last.Word() != outcome.StaleHint {
+		last.Reason.Code() != reason.DigestMismatch && last.Reason.Code() != reason.StaleHint {
 		return 0
 	}
 	return max(0, Backoff(last.Attempt)-now.Sub(last.At.Time))

@@ -9,6 +9,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 var t0 = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -33,9 +34,9 @@ func applied(v contract.Version, d string) *contract.Applied {
 		ManifestSHA256: digest(d)}}
 }
 
-func result(o outcome.Outcome, reason string, v contract.Version, s, attempt int) *contract.Result {
+func result(o outcome.Outcome, why string, v contract.Version, s, attempt int) *contract.Result {
 	return &contract.Result{Tuple: contract.Tuple{Channel: "stable", Version: v, PromotedAt: at(s)}, Outcome: o,
-		Reason: reason, Attempt: attempt, Config: digest("c")}
+		Reason: reason.Text(why), Attempt: attempt, Config: digest("c")}
 }
 
 // with is a pointer whose history has a release.
@@ -266,49 +267,6 @@ func TestRevalue(t *testing.T) {
 	}
 }
 
-// Whether apply is to look again. The good build has values 1, and 2 is staged.
-func TestRevisit(t *testing.T) {
-	good := applied("1", "a")
-	good.Values = digest("1")
-	failed := func(values string) *contract.Result {
-		return valued(result(outcome.RolledBack, "gate: x", "2", 5, 1), values)
-	}
-	unfit := func(reason, values string) *contract.Result {
-		r := failed("1")
-		r.Unfit = valued(result(outcome.RolledBack, reason, "1", 1, 1), values)
-		return r
-	}
-	for name, c := range map[string]struct {
-		applied *contract.Applied
-		result  *contract.Result
-		good    string
-		staged  string
-		want    bool
-	}{
-		"nothing has changed":            {good, failed("1"), "1", "1", false},
-		"the good build's have":          {good, failed("1"), "2", "1", true},
-		"it does not work with them":     {good, unfit("gate: x", "2"), "2", "1", false},
-		"the old ones are back":          {good, unfit("gate: x", "2"), "1", "1", true},
-		"it was cut with them":           {good, unfit("interrupted: x", "2"), "2", "1", true},
-		"those of what failed have":      {good, failed("1"), "1", "2", true},
-		"the first install has a value":  {nil, failed("1"), "1", "2", true},
-		"nothing has ended here":         {good, nil, "1", "2", false},
-		"what is staged has been noted":  {good, valued(result(outcome.Noted, "", "2", 5, 1), "1"), "1", "2", false},
-		"another promote has ended here": {good, valued(result(outcome.Refused, "x: y", "3", 6, 1), "1"), "1", "2", false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			in := In{Applied: c.applied, Result: c.result, Config: digest("c")}
-			staged := &contract.Staged{Build: contract.Build{Tuple: pointer("2", 5).Tuple(), Values: digest(c.staged)}}
-			if got := Revisit(in, digest(c.good), staged, true); got != c.want {
-				t.Error(got)
-			}
-			if got := Revisit(in, digest(c.good), staged, false); got != (c.want && name != "it was cut with them") {
-				t.Errorf("in a hurry: %t", got)
-			}
-		})
-	}
-}
-
 // What result.json says of the good build's values, beside how the last promote ended.
 func TestRevalued(t *testing.T) {
 	last := result(outcome.RolledBack, "gate: x", "2", 5, 1)
@@ -357,11 +315,11 @@ func TestConclude(t *testing.T) {
 			result(outcome.RolledBack, "interrupted: b", "2", 5, 0), outcome.RolledBack, 1, "interrupted: b"},
 		"put off, after it was cut": {result(outcome.RolledBack, "interrupted: a", "2", 5, 2),
 			result(outcome.Deferred, "io: b", "2", 5, 0), outcome.RolledBack, 2,
-			"interrupted: a; since then deferred, io: b"},
+			"interrupted: a; io: b"},
 		"put off twice, after it was cut": {
-			result(outcome.RolledBack, "interrupted: a; since then deferred, io: b", "2", 5, 2),
+			result(outcome.RolledBack, "interrupted: a; io: b", "2", 5, 2),
 			result(outcome.Deferred, "io: c", "2", 5, 0), outcome.RolledBack, 2,
-			"interrupted: a; since then deferred, io: c"},
+			"interrupted: a; io: c"},
 		"applied, and asked for again": {result(outcome.Applied, "arm: a", "2", 5, 1), result(outcome.Noted, "", "2", 5, 0),
 			outcome.Applied, 1, "arm: a"},
 		"applied, and put back": {result(outcome.Applied, "", "2", 5, 1), result(outcome.RolledBack, "gate: b", "2", 5, 0),
@@ -371,7 +329,7 @@ func TestConclude(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := Conclude(c.last, *c.now)
-			if got.Outcome != c.want || got.Attempt != c.attempt || got.Reason != c.reason {
+			if got.Outcome != c.want || got.Attempt != c.attempt || string(got.Reason) != c.reason {
 				t.Errorf("%+v", got)
 			}
 		})
@@ -486,7 +444,8 @@ func TestBackoff(t *testing.T) {
 func TestRest(t *testing.T) {
 	two := contract.Tuple{Channel: "stable", Version: "2", PromotedAt: at(5)}
 	last := func(word string, attempt int) *contract.Result {
-		return &contract.Result{Tuple: two, Outcome: outcome.Deferred, Reason: word + ": x", Attempt: attempt, At: at(0)}
+		return &contract.Result{Tuple: two, Outcome: outcome.Deferred, Reason: reason.Text(word + ": x"), Attempt: attempt,
+			At: at(0)}
 	}
 	for name, c := range map[string]struct {
 		last    *contract.Result

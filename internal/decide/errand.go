@@ -5,17 +5,18 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // An Errand is a promote that fetch brings to root, and how far it is with it.
 // The zero value: there is none.
 type Errand struct {
 	contract.Tuple
-	Waits    contract.Wait // for what
+	Waits    reason.Code   // for what
 	Since    time.Time     // when it began to wait for its part of the spread
 	Until    time.Time     // when root is asked again, or what failed is tried again; zero: at once
 	World    string        // when it was last brought; what failed is tried at once when this changes
-	Cause    string        // why it was last put off, until that is over
+	Cause    reason.Text   // why it was last put off, until that is over
 	Failures int           // downloads in a row that brought next to nothing
 	InVain   bool          // root was asked, and has not answered in time
 	Answered contract.Time // of root's last result that was taken into account
@@ -59,18 +60,18 @@ func (e Errand) Next(f Facts, now time.Time) (Errand, Step) {
 		return e, Stay
 	}
 	if !e.Tuple.Equal(f.Promote) {
-		e = Errand{Tuple: f.Promote, Waits: contract.WaitSpread, Since: now}
+		e = Errand{Tuple: f.Promote, Waits: reason.Spread, Since: now}
 	}
 	if r := f.Result; r != nil && !r.At.Equal(e.Answered.Time) {
 		e.Answered, e.InVain = r.At, false
 		switch {
 		case r.Tuple.Equal(e.Tuple) && r.Outcome != outcome.Applied && r.Outcome != outcome.Noted:
 			e = e.PutOff(r.Attempt, r.Reason, now)
-			if r.Word() == outcome.Held || r.Word() == outcome.Window {
+			if r.Reason.Code() == reason.Held || r.Reason.Code() == reason.Window {
 				e.Until = now.Add(MaxRetry) // trying does not help: the world changes once it may roll
 				return e, Discard
 			}
-		case e.Waits == contract.WaitRoot: // it was busy with another promote, and is free again
+		case e.Waits == reason.Asked: // it was busy with another promote, and is free again
 			e.Until = time.Time{}
 		}
 	}
@@ -87,22 +88,22 @@ func (e Errand) Next(f Facts, now time.Time) (Errand, Step) {
 		}
 	}
 	switch {
-	case e.Waits == contract.WaitSpread && f.Action == Update && now.Sub(e.Since) < f.Offset,
-		e.Waits == contract.WaitRoot && now.Before(e.Until),
-		e.Waits == contract.WaitRetry && now.Before(e.Until) && f.World == e.World:
+	case e.Waits == reason.Spread && f.Action == Update && now.Sub(e.Since) < f.Offset,
+		e.Waits == reason.Asked && now.Before(e.Until),
+		e.Waits == reason.Retrying && now.Before(e.Until) && f.World == e.World:
 		return e, Stay
 	}
-	e.InVain = e.InVain || e.Waits == contract.WaitRoot && !e.Until.IsZero()
+	e.InVain = e.InVain || e.Waits == reason.Asked && !e.Until.IsZero()
 	e.World = f.World // now, and not when it has failed: what it waits for may come meanwhile
 	if f.Action == Noop {
 		return e, Ask
 	}
-	e.Waits = contract.WaitBundle
+	e.Waits = reason.Downloading
 	return e, Bring
 }
 
 // PutOff is an errand that did not succeed, after so many attempts.
-func (e Errand) PutOff(attempts int, cause string, now time.Time) Errand {
-	e.Waits, e.Until, e.Cause = contract.WaitRetry, now.Add(Backoff(attempts)), cause
+func (e Errand) PutOff(attempts int, cause reason.Text, now time.Time) Errand {
+	e.Waits, e.Until, e.Cause = reason.Retrying, now.Add(Backoff(attempts)), cause
 	return e
 }

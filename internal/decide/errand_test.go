@@ -6,12 +6,13 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 func TestErrand(t *testing.T) {
 	two := contract.Tuple{Channel: "stable", Version: "2", PromotedAt: at(5)}
-	const spread, bundle, asked, retry = contract.WaitSpread, contract.WaitBundle, contract.WaitRoot, contract.WaitRetry
-	errand := func(w contract.Wait, change ...func(*Errand)) Errand {
+	const spread, bundle, asked, retry = reason.Spread, reason.Downloading, reason.Asked, reason.Retrying
+	errand := func(w reason.Code, change ...func(*Errand)) Errand {
 		e := Errand{Tuple: two, Waits: w, Since: t0, Until: t0.Add(time.Minute), World: "w"}
 		for _, c := range change {
 			c(&e)
@@ -28,7 +29,7 @@ func TestErrand(t *testing.T) {
 		errand Errand
 		facts  Facts
 		after  time.Duration
-		waits  contract.Wait
+		waits  reason.Code
 		step   Step
 		cause  string
 	}{
@@ -76,7 +77,7 @@ func TestErrand(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c.facts.Promote = two
 			got, step := c.errand.Next(c.facts, t0.Add(c.after))
-			if got.Waits != c.waits || step != c.step || got.Cause != c.cause {
+			if got.Waits != c.waits || step != c.step || string(got.Cause) != c.cause {
 				t.Errorf("it waits for %q because of %q, and is to %s", got.Waits, got.Cause, step)
 			}
 		})

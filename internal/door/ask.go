@@ -15,6 +15,8 @@ import (
 // Limits of a request.
 const (
 	maxURI = 1 << 10 // bytes of a request's target
+
+	maxAskedWait = time.Minute // that a request may ask for. It gets no more than store.MaxWait
 )
 
 // A kind is what a request is for.
@@ -88,9 +90,11 @@ func parse(r *http.Request) (ask, error) {
 			return a, refuse(http.StatusBadRequest, "only control/serial takes a query: wait=1s to wait=60s")
 		}
 		s, _ := strconv.Atoi(m[1])
-		if a.wait = time.Duration(s) * time.Second; a.wait > store.MaxWait {
+		wait := time.Duration(s) * time.Second
+		if wait > maxAskedWait {
 			return a, refuse(http.StatusBadRequest, "the longest wait is 60s")
 		}
+		a.wait = min(wait, store.MaxWait)
 	}
 	return a, a.ranges(r)
 }

@@ -21,12 +21,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -35,6 +33,9 @@ import (
 // TempSuffix ends the name of a file that is being written, or of a folder that
 // is being removed. heal finds by it what a crash has left.
 const TempSuffix = ".tmp"
+
+// maxName is how many bytes the name of a file can have (NAME_MAX).
+const maxName = 255
 
 // A Disk does durable operations. The zero value is ready.
 type Disk struct {
@@ -51,6 +52,9 @@ type Disk struct {
 	// ever. Only that user may use it. It works by names, and the attacker could lead
 	// root elsewhere.
 	Replace bool
+	// FollowLinks lets Mkdir take a link to a folder for that folder. It is for the paths that an operator chooses:
+	// /tmp and /var are links on macOS, and many keep ~/.config elsewhere. It is not for root on a box.
+	FollowLinks bool
 	// In is the folder that all paths are relative to, if it is not nil. No link leads out
 	// of it, whatever its owner does meanwhile. It works for all that a store needs: WriteFile,
 	// Create, Rename, Remove, Mkdir, SyncFolder and Acquire.
@@ -68,6 +72,7 @@ type names interface {
 	OpenFile(name string, flag int, mode fs.FileMode) (*os.File, error)
 	Remove(name string) error
 	Rename(old, name string) error
+	Stat(name string) (fs.FileInfo, error)
 }
 
 // everywhere are the names of the whole system.
@@ -78,6 +83,7 @@ func (everywhere) Lstat(name string) (fs.FileInfo, error)    { return os.Lstat(n
 func (everywhere) Mkdir(name string, mode fs.FileMode) error { return os.Mkdir(name, mode) }
 func (everywhere) Remove(name string) error                  { return os.Remove(name) }
 func (everywhere) Rename(old, name string) error             { return os.Rename(old, name) }
+func (everywhere) Stat(name string) (fs.FileInfo, error)     { return os.Stat(name) }
 
 // OpenFile is os.OpenFile without the five system calls that only find out that epoll(7) can't wait for a regular file.
 // For a thousand small files they take longer than the writing.
@@ -191,7 +197,7 @@ func (d *Disk) New(path string, mode, folder fs.FileMode) (*Temp, error) {
 // link here, and have us write to the file behind it.
 func (d *Disk) open(name string, mode fs.FileMode) (*os.File, error) {
 	const first = 0o600
-	f, err := d.names().OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_NOFOLLOW, first)
+	f, err := d.names().OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_NOFOLLOW|LargeFile, first)
 	if err != nil || mode == first {
 		return f, err
 	}
@@ -209,20 +215,6 @@ func (t *Temp) Write(p []byte) (int, error) {
 		return 0, err
 	}
 	return t.file.Write(p)
-}
-
-// Clone gives the file the content of another one. Both share their blocks until one is written to, as
-// ioctl_ficlone(2) says. If the filesystem can't do that, the error is errors.ErrUnsupported.
-func (t *Temp) Clone(path string) error {
-	if err := t.disk.hit("write", t.path); err != nil {
-		return err
-	}
-	from, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_NOCTTY, 0) // it may be a FIFO
-	if err != nil {
-		return err
-	}
-	defer from.Close()
-	return unix.IoctlFileClone(int(t.file.Fd()), int(from.Fd()))
 }
 
 // Chmod changes the mode that the file will have. stage uses it after it has
@@ -307,21 +299,6 @@ func (d *Disk) Rename(old, path string) error {
 	return nil
 }
 
-// Exchange swaps two names of one filesystem. Both must exist. At no moment, and
-// after no crash, is one of them missing, as it would be between two renames.
-func (d *Disk) Exchange(a, b string) error {
-	if err := d.hit("exchange", a); err != nil {
-		return err
-	}
-	if err := unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE); err != nil {
-		return &os.LinkError{Op: "exchange", Old: a, New: b, Err: err}
-	}
-	if err := d.SyncFolder(filepath.Dir(a)); err != nil || filepath.Dir(a) == filepath.Dir(b) {
-		return err
-	}
-	return d.SyncFolder(filepath.Dir(b))
-}
-
 // SyncFolder makes the names in a folder durable. The fsync of a file does not
 // cover its name (fsync(2)).
 func (d *Disk) SyncFolder(path string) error {
@@ -366,7 +343,7 @@ func (d *Disk) RemoveTree(path string) error {
 	}
 	doomed := path
 	// None of Sluice's own names is so long that the other would be too long.
-	if base := filepath.Base(path); !strings.HasPrefix(base, ".") && len(base)+len("."+TempSuffix) <= unix.NAME_MAX {
+	if base := filepath.Base(path); !strings.HasPrefix(base, ".") && len(base)+len("."+TempSuffix) <= maxName {
 		doomed = filepath.Join(filepath.Dir(path), "."+base+TempSuffix)
 		// An earlier removal may have been killed after its rename. Ours would fail
 		// on what it left.
@@ -433,7 +410,7 @@ func (d *Disk) Symlink(target, path string) error {
 // Mkdir makes a folder, and the missing ones above it, with exactly mode. It
 // leaves an existing folder as it is.
 func (d *Disk) Mkdir(path string, mode fs.FileMode) error {
-	if st, err := d.names().Lstat(path); err == nil && st.IsDir() {
+	if st, err := d.names().Lstat(path); err == nil && (st.IsDir() || d.followsToFolder(path)) {
 		// An earlier run may have been killed between mkdir and fsync. A power cut
 		// would then remove the folder, with all that was fsynced below it since.
 		return d.SyncFolder(filepath.Dir(path))
@@ -473,68 +450,12 @@ func (d *Disk) Mkdir(path string, mode fs.FileMode) error {
 	return d.SyncFolder(filepath.Dir(path))
 }
 
-// Batch lets write make files in some folders with a disk that flushes nothing, and then flushes
-// all of it at once: file by file, a thousand small ones take thousands of flushes. Nothing is
-// durable before, so nobody may need it after a power cut in between.
-//
-// It flushes the whole filesystem (syncfs(2)), and so it also waits for what others have written
-// there. A thousand files one by one still took longer, even beside 512 MiB of others.
-//
-// Before Linux 5.8, syncfs(2) succeeds although a write has failed. There the disk that write gets is
-// not Scratch: it flushes each file, which tells. What write makes without it, it must refuse to make.
-func (d *Disk) Batch(write func(*Disk) error, folders ...string) error {
-	if d.Scratch {
-		return write(d)
+func (d *Disk) followsToFolder(path string) bool {
+	if !d.FollowLinks {
+		return false
 	}
-	systems := map[uint64]*os.File{}
-	for _, folder := range folders {
-		// Opened first: the kernel tells each opener of the writes that have failed since.
-		f, err := d.names().OpenFile(folder, unix.O_DIRECTORY, 0)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		st, err := f.Stat()
-		if err != nil {
-			return err
-		}
-		if on := uint64(st.Sys().(*syscall.Stat_t).Dev); systems[on] == nil {
-			systems[on] = f
-		}
-	}
-	batch := *d
-	batch.Scratch = tells(kernel())
-	if err := write(&batch); err != nil {
-		return err
-	}
-	for _, on := range slices.Sorted(maps.Keys(systems)) {
-		f := systems[on]
-		if err := d.hit("flush", f.Name()); unlessSkipped(err) != nil {
-			return err
-		} else if err != nil {
-			continue
-		}
-		if err := unix.Syncfs(int(f.Fd())); err != nil {
-			return &fs.PathError{Op: "syncfs", Path: f.Name(), Err: err}
-		}
-	}
-	return nil
-}
-
-// kernel returns the release of the running kernel, such as 6.1.0-13-amd64; "" if it does not say.
-var kernel = sync.OnceValue(func() string {
-	var name unix.Utsname
-	if unix.Uname(&name) != nil {
-		return ""
-	}
-	return unix.ByteSliceToString(name.Release[:])
-})
-
-// tells reports whether syncfs(2) of a kernel tells that a write has failed.
-func tells(release string) bool {
-	var major, minor int
-	n, _ := fmt.Sscanf(release, "%d.%d", &major, &minor)
-	return n == 2 && (major > 5 || major == 5 && minor >= 8)
+	st, err := d.names().Stat(path)
+	return err == nil && st.IsDir()
 }
 
 // Free returns how many bytes this user can still write on the filesystem of path.
@@ -543,7 +464,7 @@ func Free(path string) (int64, error) {
 	if err := unix.Statfs(path, &st); err != nil {
 		return 0, fmt.Errorf("asking for the free space of %q: %w", path, err)
 	}
-	return int64(st.Bavail) * st.Bsize, nil
+	return int64(st.Bavail) * int64(st.Bsize), nil
 }
 
 // CopyFile is WriteFile for the content of a reader.

@@ -17,7 +17,7 @@ import (
 // folders can be in each other by the million, but a process can't have as many files open.
 const maxOpen = 32
 
-// An eraser removes an entry of a folder, and all below it. It never uses a path, only names
+// An eraser removes an entry of a folder, and all below it. Within the tree it uses no path, only names
 // in open folders: whoever owns the tree could otherwise replace a folder by a link during the
 // removal, and have root delete the files behind it.
 type eraser struct {
@@ -112,13 +112,8 @@ func (d *Disk) clear(path string) error {
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	folder, err := os.OpenFile(filepath.Dir(path), unix.O_PATH|unix.O_DIRECTORY, 0)
-	if err != nil {
-		return err
-	}
-	defer folder.Close()
 	e := &eraser{more: func() error { return nil }, opens: d.Replace}
-	if err := e.entry(int(folder.Fd()), filepath.Base(path), 0); err != nil {
+	if err := e.entry(unix.AT_FDCWD, filepath.Clean(path), 0); err != nil {
 		return &fs.PathError{Op: "remove", Path: path, Err: err}
 	}
 	return nil

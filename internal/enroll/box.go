@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"sluice/internal/decide"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/stage"
 	"sluice/internal/store"
@@ -26,7 +28,8 @@ type BoxView struct {
 	Store      string                               `json:"store"`
 	Contact    *contract.Contact                    `json:"contact"` // what fetch says of the store; null: it does not run
 	Components map[contract.Component]ComponentView `json:"components"`
-	Todo       []string                             `json:"todo"` // what its owner should run
+	Todo       []string                             `json:"todo"`          // what its owner should run
+	Data       []backup.Kept                        `json:"data,omitzero"` // copies whose component nobody knows
 }
 
 // A ComponentView is one component of a BoxView.
@@ -36,7 +39,7 @@ type ComponentView struct {
 	Good    string                 `json:"good"`
 	Pending string                 `json:"pending"` // the version that is ready, and not applied
 	Changes []string               `json:"changes"` // what applying it changes: + what comes or restarts, - what goes
-	Waits   string                 `json:"waits"`   // what fetch waits for, or what is wrong with what it reads
+	Waits   reason.Text            `json:"waits"`   // what fetch waits for, or what is wrong with what it reads
 	Held    bool                   `json:"held"`
 	Result  *contract.Result       `json:"result"`
 	Journal *contract.JournalBrief `json:"journal"`
@@ -67,11 +70,25 @@ func View(root layout.Root) (BoxView, error) {
 	for _, name := range names {
 		v.Components[name] = v.component(record.State{Root: root, Name: name})
 	}
+	copies, unknown, copiesErr := apply.ListCopies(root)
 	gone, err := record.Gone(root)
 	for _, name := range gone {
-		if c := v.gone(record.State{Root: root, Name: name}); c.Result != nil || c.Good != "" {
+		if c := v.gone(record.State{Root: root, Name: name}); c.Result != nil || c.Good != "" || len(copies[name]) > 0 {
 			v.Components[name] = c
 		}
+	}
+	v.Data = unknown
+	for _, name := range slices.Sorted(maps.Keys(copies)) {
+		c, shown := v.Components[name]
+		if !shown {
+			v.Data = append(v.Data, copies[name]...)
+			continue
+		}
+		c.Data = copies[name]
+		v.Components[name] = c
+	}
+	if copiesErr != nil {
+		v.Todo = append(v.Todo, "look at: "+copiesErr.Error())
 	}
 	if Leaving(root) { // all else that is wrong comes of that
 		v.Todo = []string{ErrLeaving.Error()}
@@ -126,25 +143,32 @@ func (v *BoxView) store(root layout.Root) {
 	}
 }
 
-// untrusted are the words of what a store shows that this box does not take. Waiting
-// does not help.
-var untrusted = []outcome.Word{outcome.BadSignature, outcome.WrongChannel, outcome.WrongComponent, outcome.Replay,
-	outcome.Expired, outcome.UpgradeNeeded}
+// todoFor returns what the owner of a box should do about a node; "" if nothing.
+func todoFor(c contract.Component, r contract.DriftRef) string {
+	switch {
+	case r.State != contract.NodeUnknown && r.Code().Severity() != reason.Fault:
+		return ""
+	case r.Code() == reason.Unprobed:
+		return fmt.Sprintf("see why nobody asks the probes of %s: systemctl status %s", c, layout.ProbeService)
+	case strings.HasPrefix(r.Ref, contract.ProbeRef): // its name and its text may be the prober's, and no advice of ours
+		return fmt.Sprintf("look at a probe of %s, which is %s", c, r.State)
+	}
+	return fmt.Sprintf("look at %s of %s, which is %s: %s", r.Ref, c, r.State, r.Text)
+}
 
 func (v *BoxView) component(s record.State) ComponentView {
 	c := ComponentView{Held: config.Held(s.Root, s.Name), Trial: record.Optional[contract.Trial](s, layout.Trial),
 		Drift: []contract.DriftRef{}, Changes: []string{}}
-	if d := record.Optional[contract.Drift](s, layout.Drift); d != nil {
+	if d := s.DriftWithProbes(); d != nil {
 		c.Drift = d.Refs
 		for _, r := range d.Refs {
-			if r.State == contract.NodeUp || r.State == contract.NodeChanged { // nothing is left to do, or he knows
-				continue
+			if todo := todoFor(s.Name, r); todo != "" && !slices.Contains(v.Todo, todo) {
+				v.Todo = append(v.Todo, todo)
 			}
-			v.Todo = append(v.Todo, fmt.Sprintf("look at %s of %s, which is %s: %s", r.Ref, s.Name, r.State, r.Text))
 		}
 	}
 	if full := s.Full(); full != "" {
-		v.Todo = append(v.Todo, "make room: "+full)
+		v.Todo = append(v.Todo, "make room: "+string(full))
 	}
 	if at := s.Path(layout.OptOf); link(s, layout.OptOf) != "" { // programs follow none, and their sandboxes neither
 		v.Todo = append(v.Todo, fmt.Sprintf("replace the link %q by a bind mount, and run systemctl daemon-reload", at))
@@ -164,13 +188,13 @@ func (v *BoxView) component(s record.State) ComponentView {
 	if v.Contact != nil {
 		c.Waits = v.Contact.Waits[s.Name]
 	}
-	if word, _, _ := strings.Cut(c.Waits, ": "); slices.Contains(untrusted, outcome.Word(word)) {
-		v.Todo = append(v.Todo, fmt.Sprintf("look at %s: %s", s.Name, word))
+	for _, r := range c.Waits.List() {
+		ownersObstacle := r.Code.Severity() == reason.Obstacle && r.Code.Entry().Actor == reason.Owner
+		if r.Code.Lasts() || ownersObstacle { // only the code: the detail is fetch's, and no advice of ours
+			v.Todo = append(v.Todo, fmt.Sprintf("look at %s: %s", s.Name, r.Code))
+		}
 	}
 	c.Running, c.Good = link(s, layout.Current), link(s, layout.Good)
-	if m, _, err := record.Manifest(s.Path(layout.Good)); err == nil {
-		c.Data, _, _ = apply.Copies(s, m, s.Path(layout.Good))
-	}
 	if r, ok, err := record.Load[contract.Result](s, layout.Result); err != nil {
 		v.Todo = append(v.Todo, "look at: "+err.Error())
 	} else if ok {

@@ -27,6 +27,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/stage"
 	"sluice/internal/store"
@@ -65,6 +66,9 @@ func (e *Enroller) Run(ctx context.Context) error {
 	if err := e.RunWith(ctx, Hooks{}); err != nil {
 		return errors.Join(err, e.undo(context.WithoutCancel(ctx), before))
 	}
+	for _, fault := range unitFaults(ctx, e.Root, e.Manager) {
+		e.Log.Warn(fault)
+	}
 	return nil
 }
 
@@ -80,6 +84,10 @@ type Hooks struct {
 // failure.
 func (e *Enroller) RunWith(ctx context.Context, hooks Hooks) error {
 	began := time.Now()
+	release, err := e.checkRequirements(ctx)
+	if err != nil {
+		return err
+	}
 	first, err := e.FirstTrust()
 	if err != nil {
 		return err
@@ -121,6 +129,12 @@ func (e *Enroller) RunWith(ctx context.Context, hooks Hooks) error {
 	if err := e.prove(); err != nil {
 		return err
 	}
+	if err := e.keepProxy(); err != nil {
+		return err
+	}
+	if err := e.handOverIdentity(ctx, release); err != nil {
+		return err
+	}
 	if record.Optional[contract.Applied](e.applier(layout.Pipeline).State, layout.Applied) != nil { // else see install
 		if err := e.bucket(ctx, box); err != nil {
 			return err
@@ -131,8 +145,7 @@ func (e *Enroller) RunWith(ctx context.Context, hooks Hooks) error {
 			return err
 		}
 	}
-	// It reads what it proves itself with when it starts.
-	if err := apply.Restart(ctx, e.Manager, apply.FetchService); err != nil {
+	if err := e.restartFetch(ctx); err != nil {
 		return err
 	}
 	// What the box runs comes first: it says which channel of sluice this box follows.
@@ -307,7 +320,7 @@ func (e *Enroller) knock(ctx context.Context, s store.Store) error {
 	for n := 1; ; n++ {
 		_, err := s.Get(ctx, contract.SerialKey, contract.MaxRecord, "")
 		if !errors.Is(err, store.ErrDenied) {
-			return nil // whatever else is wrong shows when it matters
+			return e.checkWayOut(err) // whatever else is wrong shows when it matters
 		}
 		if n == knocks {
 			return outcome.Config("%w: is this box's token, certificate or credential the right one? Nothing was changed", err)
@@ -478,7 +491,7 @@ func (e *Enroller) trust(ctx context.Context, s store.Store, state record.State)
 	set, err := e.first.Walk(func(n int) ([]byte, error) {
 		data, err := store.TrustDocument(ctx, s, n)
 		if err != nil && !store.IsNotExist(err) {
-			err = outcome.Defer(outcome.Store, "%w", err)
+			err = outcome.Defer(reason.Store, "%w", err)
 		}
 		return data, err
 	}, func(next trust.Set, data []byte) error {
@@ -521,14 +534,11 @@ func (e *Enroller) users(ctx context.Context, set string) error {
 	if err != nil {
 		return err
 	}
-	if out.Status != 0 {
-		return fmt.Errorf("making the users of Sluice: %s", out.Text)
+	if err := out.Err(); err != nil {
+		return fmt.Errorf("making the users of Sluice: %w", err)
 	}
 	return nil
 }
-
-// storeDropIn lets fetch write to a store that is a folder.
-const storeDropIn = string(layout.StoreDropIn)
 
 // bucket lets fetch publish into a folder bucket on this machine.
 func (e *Enroller) bucket(ctx context.Context, box config.Box) error {
@@ -545,16 +555,12 @@ func (e *Enroller) bucket(ctx context.Context, box config.Box) error {
 			return err
 		}
 	}
-	dropin := e.Root.Join(storeDropIn)
-	if err := e.Disk.Mkdir(filepath.Dir(dropin), 0o755); err != nil {
-		return err
-	}
 	text := fmt.Sprintf("# The heartbeat goes into the folder that is this box's store.\n[Service]\nReadWritePaths=-%s\n",
 		filepath.Join(folder, "status"))
-	if had, err := durable.ReadFile(dropin, contract.MaxRecord); err == nil && string(had) == text {
-		return nil
+	if changed, err := e.writeDropIn(layout.StoreDropIn, text); err != nil || !changed {
+		return err
 	}
-	return errors.Join(e.Disk.WriteFile(dropin, []byte(text), 0o644), e.Manager.Reload(ctx))
+	return e.Manager.Reload(ctx)
 }
 
 // own makes a folder of a bucket that a box writes to, and gives it to uid.

@@ -7,6 +7,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/store"
 )
@@ -38,8 +39,13 @@ func (e *Enroller) heard(ctx context.Context, s store.Store, label contract.Labe
 		if contact != nil && contact.Trouble != "" {
 			limit, why = heardWithinTroubled, contact.Trouble
 		}
+		if contact == nil { // which fetch writes as soon as it runs
+			if err := e.fetchCantStart(ctx); err != nil {
+				return err
+			}
+		}
 		if time.Since(waiting) > limit {
-			return outcome.Defer(outcome.Store, "%s has no heartbeat of this box: %s", s, why)
+			return outcome.Defer(reason.Store, "%s has no heartbeat of this box: %s", s, why)
 		}
 		select {
 		case <-ctx.Done():

@@ -197,7 +197,7 @@ func (l *Leaver) keepCommand() error {
 // quiet stops what would start a roll or a repair. A roll that runs ends by itself.
 func (l *Leaver) quiet(ctx context.Context) error {
 	for _, pattern := range []string{"sluice-*.timer", "sluice-*.path", "sluice-heal*.service", "sluice-trial.service",
-		"sluice-fetch.service", "sluice-upkeep.service"} {
+		"sluice-fetch.service", "sluice-upkeep.service", layout.ProbeService} {
 		units, err := l.Manager.Units(ctx, pattern, "active", "activating", "reloading")
 		if err != nil {
 			return err
@@ -244,15 +244,14 @@ func Unmanaged(root layout.Root) []string {
 
 // sweep removes Sluice's own folders and files. By now none of its programs is left.
 func (l *Leaver) sweep(ctx context.Context) error {
-	store := l.Root.Join(storeDropIn)
 	kept, err := l.edited()
 	kept = append(kept, Unmanaged(l.Root)...)
-	err = errors.Join(err, l.Disk.Remove(store), l.empty(l.Root.Path(layout.Opt, ""), kept...),
-		l.empty(l.Root.Path(layout.Data, "")))
-	if left, rerr := os.ReadDir(filepath.Dir(store)); rerr == nil && len(left) == 0 { // else it has the owner's own
-		err = errors.Join(err, l.Disk.Remove(filepath.Dir(store)))
+	err = errors.Join(err, l.empty(l.Root.Path(layout.Opt, ""), kept...), l.empty(l.Root.Path(layout.Data, "")))
+	for _, dropIn := range layout.DropIns {
+		err = errors.Join(err, removeDropIn(l.Disk, l.Root.Path(dropIn, "")))
 	}
-	for _, run := range []layout.Place{layout.FetchRun, layout.VerifyRun, layout.UpkeepRun,
+	for _, run := range []layout.Place{layout.FetchRun, layout.VerifyRun, layout.UpkeepRun, layout.ProbeRun,
+		layout.HealRun, layout.IdentityCopies,
 		layout.Place(filepath.Dir(string(layout.PointerRun)))} {
 		err = errors.Join(err, l.Disk.RemoveTree(l.Root.Path(run, "")))
 	}

@@ -16,6 +16,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/test/fault"
 	"sluice/test/recorder"
@@ -160,7 +161,7 @@ func TestWhatFetchSaidBeforeIsNotShown(t *testing.T) {
 	}
 	at := root.Path(layout.Contact, "")
 	said := contract.EncodeRecord(contract.Contact{Schema: contract.One,
-		Waits: map[contract.Component]string{layout.Pipeline: "gate: x"}})
+		Waits: map[contract.Component]reason.Text{layout.Pipeline: "gate: x"}})
 	if err := errors.Join(os.MkdirAll(filepath.Dir(at), 0o755), os.WriteFile(at, said, 0o644)); err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +170,7 @@ func TestWhatFetchSaidBeforeIsNotShown(t *testing.T) {
 		if err := os.Chtimes(at, when, when); err != nil {
 			t.Fatal(err)
 		}
-		if v, err := View(root); err != nil || v.Components[layout.Pipeline].Waits != want {
+		if v, err := View(root); err != nil || string(v.Components[layout.Pipeline].Waits) != want {
 			t.Errorf("%s ago: %q, %v", age, v.Components[layout.Pipeline].Waits, err)
 		}
 	}

@@ -1,54 +1,35 @@
 package enroll
 
 import (
-	"fmt"
-	"maps"
-	"slices"
 	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"sluice/internal/contract"
 )
 
-// escapes are those that the format has for the value of a label.
-var escapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
-
-// Metrics returns the view in the text format of Prometheus.
-func (v BoxView) Metrics() []byte {
-	var out strings.Builder
-	family := func(name, help string, lines func(put func(value any, labels ...string))) {
-		fmt.Fprintf(&out, "# HELP %s %s\n# TYPE %[1]s gauge\n", name, help)
-		lines(func(value any, labels ...string) {
-			var pairs []string
-			for i := 0; i+1 < len(labels); i += 2 {
-				pairs = append(pairs, labels[i]+`="`+escapes.Replace(labels[i+1])+`"`)
-			}
-			fmt.Fprintf(&out, "%s{%s} %v\n", name, strings.Join(pairs, ","), value)
-		})
+// Metrics returns the view for Prometheus.
+func (v BoxView) Metrics() prometheus.Gatherer {
+	registry := prometheus.NewRegistry()
+	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
+		return promauto.With(registry).NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
 	}
-	names := slices.Sorted(maps.Keys(v.Components))
-	family("sluice_component", "what runs: always 1", func(put func(any, ...string)) {
-		for _, n := range names {
-			put(1, "component", string(n), "channel", v.Components[n].Channel, "version", v.Components[n].Running)
-		}
-	})
-	family("sluice_not_up", "what is not as the good build made it: always 1", func(put func(any, ...string)) {
-		for _, n := range names {
-			for _, r := range v.Components[n].Drift {
-				if r.State != contract.NodeUp {
-					put(1, "component", string(n), "node", r.Ref, "state", string(r.State))
-				}
+	running := gauge("sluice_component", "what runs: always 1", "component", "channel", "version")
+	notUp := gauge("sluice_not_up", "what is not as the good build made it: always 1", "component", "node", "state")
+	ended := gauge("sluice_result_time_seconds", "when the last promote ended, and how", "component", "version", "outcome")
+	for name, c := range v.Components {
+		version := strings.ToValidUTF8(c.Running, "?") // it is read from a link, and a label must be UTF-8
+		running.WithLabelValues(string(name), c.Channel, version).Set(1)
+		for _, r := range c.Drift {
+			if r.State != contract.NodeUp {
+				notUp.WithLabelValues(string(name), r.Ref, string(r.State)).Set(1)
 			}
 		}
-	})
-	family("sluice_result_time_seconds", "when the last promote ended, and how", func(put func(any, ...string)) {
-		for _, n := range names {
-			if r := v.Components[n].Result; r != nil {
-				put(r.At.Unix(), "component", string(n), "version", string(r.Version), "outcome", string(r.Outcome))
-			}
+		if r := c.Result; r != nil {
+			ended.WithLabelValues(string(name), string(r.Version), string(r.Outcome)).Set(float64(r.At.Unix()))
 		}
-	})
-	family("sluice_to_do", "how many things the owner of the box should do", func(put func(any, ...string)) {
-		put(len(v.Todo))
-	})
-	return []byte(out.String())
+	}
+	gauge("sluice_to_do", "how many things the owner of the box should do").WithLabelValues().Set(float64(len(v.Todo)))
+	return registry
 }

@@ -3,7 +3,6 @@ package enroll
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"sluice/internal/config"
@@ -43,7 +42,7 @@ func Nodes(ctx context.Context, root layout.Root, manager systemd.Manager) ([]No
 			continue
 		}
 		good, _ := node.New(state, m, applied.Build) // a node tells of values that are lost
-		kept := node.Maker{State: state, Manager: manager, Components: names}.Kept(good, *applied)
+		kept := node.Maker{State: state, Manager: manager, Components: names}.Kept(ctx, good, *applied)
 		refs, _ := kept.Keep(ctx, graph.Keeping{Now: contract.At(time.Now()), Pause: decide.Backoff, All: true},
 			state.Kept(*applied))
 		nodes, lost := kept.Nodes(), []string{}
@@ -57,7 +56,7 @@ func Nodes(ctx context.Context, root layout.Root, manager systemd.Manager) ([]No
 			if r.State != contract.NodeUp {
 				lost = append(lost, r.Ref)
 			}
-			if unit, runs := strings.CutPrefix(r.Ref, "service:"); runs && r.Since.IsZero() {
+			if unit, runs := node.Service(r.Ref); runs && r.Since.IsZero() {
 				if u, err := manager.Unit(ctx, unit); err == nil && u.Active() {
 					v.Since = contract.At(time.UnixMicro(int64(u.Began)))
 				}

@@ -40,9 +40,12 @@ func ReadSettings(root layout.Root) (Settings, error) {
 	if root.Live() && os.Geteuid() != 0 {
 		return nil, outcome.Config("enrolling a box changes all of it: run it as root")
 	}
-	paths := append([]string{string(layout.BoxConf), storeDropIn}, keyPaths[:]...)
+	paths := append([]string{string(layout.BoxConf)}, keyPaths[:]...)
+	for _, dropIn := range layout.DropIns {
+		paths = append(paths, string(dropIn))
+	}
 	for _, name := range []string{store.S3File, store.TokenFile, store.ClientCertFile, store.ClientKeyFile,
-		store.DoorCAFile} {
+		store.DoorCAFile, store.ProxyFile} {
 		paths = append(paths, filepath.Join(string(layout.Identity), name))
 	}
 	var settings Settings
@@ -108,7 +111,8 @@ type snapshot struct {
 func (e *Enroller) snapshot() (snapshot, error) {
 	settings, err := ReadSettings(e.Root)
 	before := snapshot{settings: settings, wasBox: e.hasPipeline() && !Leaving(e.Root)}
-	for _, path := range []string{filepath.Dir(storeDropIn), string(layout.Identity), string(layout.Etc),
+	for _, path := range []string{filepath.Dir(string(layout.FetchIdentityDropIn)),
+		filepath.Dir(string(layout.PointerIdentityDropIn)), string(layout.Identity), string(layout.Etc),
 		string(layout.Data), string(layout.Opt)} {
 		if !there(e.Root.Join(path)) {
 			before.absent = append(before.absent, path)

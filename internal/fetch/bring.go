@@ -8,6 +8,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/decide"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // Bring hands verify what a component's channel promotes now. Somebody waits for it,
@@ -28,7 +29,7 @@ func (f *Fetcher) Bring(ctx context.Context, name contract.Component) error {
 	release := c.news.pointer.Payload.Current
 	artifact, ok := release.For(contract.Here())
 	if !ok {
-		return outcome.Refuse(outcome.NoArtifact, "%s %s has nothing for platform %s", name, release.Version,
+		return outcome.Refuse(reason.NoArtifact, "%s %s has nothing for platform %s", name, release.Version,
 			contract.Here())
 	}
 	c.errand = decide.Errand{Tuple: c.news.pointer.Tuple()}

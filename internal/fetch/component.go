@@ -18,6 +18,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 )
 
@@ -48,26 +49,31 @@ type component struct {
 	broken bool // the last step failed on the box's own disk, and not at the store
 	called bool // root was called for help, perhaps by an earlier life
 
-	downloaded int64     // bytes, for the last promote
-	noted      time.Time // when the errand was last written down
-	trouble    string    // why the last look did not succeed; each is logged once
-	seen       string    // what the box looked like at the last look
-	bell       chan struct{}
-	moved      atomic.Bool // since the watchdog was last told
+	faults     reason.Text // of the pipeline
+	unanswered time.Time   // when root was asked again, after it had not answered; zero: no answer is overdue
+	returned   int64       // Fetcher.returns at the last look
+
+	downloaded  int64       // bytes, for the last promote
+	noted       time.Time   // when the errand was last written down
+	trouble     reason.Text // why the last look did not succeed; each is logged once
+	seen        string      // what the box looked like at the last look
+	bell        chan struct{}
+	reinspected chan struct{} // there is a new inspection
+	moved       atomic.Bool   // since the watchdog was last told
 }
 
 // newComponent returns a component as an earlier run has left it. How long that run
 // waited counts; the time between the runs does not.
 func (f *Fetcher) newComponent(name contract.Component) *component {
 	c := &component{Fetcher: f, state: record.State{Root: f.Root, Disk: f.Disk, Name: name}, bell: make(chan struct{}, 1),
-		called: true}
+		reinspected: make(chan struct{}, 1), called: true}
 	if p := record.Optional[contract.Pending](c.state, layout.Pending); p != nil {
 		// Whoever was this user for a moment may have written it: it can't make the wait longer.
 		waited := max(0, time.Duration(p.WaitedMS)*time.Millisecond)
-		c.errand = decide.Errand{Tuple: p.Tuple, Waits: contract.WaitSpread, Verdicts: p.Attempts,
+		c.errand = decide.Errand{Tuple: p.Tuple, Waits: reason.Spread, Verdicts: p.Attempts,
 			Since: time.Now().Add(-waited)}
 		if c.downloaded = p.Downloaded; p.Asked {
-			c.errand.Waits = contract.WaitRoot
+			c.errand.Waits = reason.Asked
 		}
 	}
 	return c
@@ -82,7 +88,7 @@ func (c *component) once(ctx context.Context) error {
 	err := c.attend(ctx)
 	// A new process takes the last refusal for news, and only discards the download. Its second look tries again at once,
 	// because it knows no Errand.World yet.
-	if err == nil && c.errand.Waits == contract.WaitRetry {
+	if err == nil && c.errand.Waits == reason.Retrying {
 		err = c.attend(ctx)
 	}
 	for c.haul != nil {
@@ -102,7 +108,8 @@ func (c *component) watch(ctx context.Context) {
 		c.moved.Store(true)
 		// A component at rest costs a look no more than a few calls of stat(2).
 		here := c.surroundings()
-		busy := here != c.seen || c.errand.Waits != "" || c.trouble != ""
+		busy := here != c.seen || c.errand.Waits != "" || c.trouble != "" || c.faults != "" ||
+			!c.unanswered.IsZero()
 		if busy {
 			changed = time.Now()
 		}
@@ -120,6 +127,8 @@ func (c *component) watch(ctx context.Context) {
 		case <-c.bell:
 			changed = time.Now()
 			c.news.expect()
+		case <-c.reinspected:
+			_ = c.attend(ctx)
 		case l := <-done:
 			_ = c.landed(ctx, l)
 		}
@@ -129,27 +138,38 @@ func (c *component) watch(ctx context.Context) {
 // attend looks at the component once, and tells the heartbeat what it has found. What
 // goes wrong is told until it is over.
 func (c *component) attend(ctx context.Context) error {
-	err := c.proceed(ctx)
-	trouble := ""
-	if err != nil && ctx.Err() == nil {
-		trouble = reason(err)
+	began, mistake := time.Now(), misconfigured(c.inspected().mistake)
+	err := c.proceed(ctx, mistake == nil)
+	var trouble reason.Text
+	for _, err := range []error{mistake, err} {
+		if err != nil && ctx.Err() == nil {
+			trouble = join(trouble, reasonOf(err))
+		}
 	}
 	if trouble != "" && trouble != c.trouble {
-		c.Log.Warn(trouble, "component", c.state.Name)
+		c.Log.Warn(string(trouble), "component", c.state.Name)
 	}
 	c.trouble = trouble
+	c.notePipeline(began)
+	c.callForHelp(c.broken || c.errand.InVain || !c.unanswered.IsZero() || c.faults != "")
 	c.tell()
 	return err
 }
 
-// proceed reads what there is to know, decides, and takes the next step.
-func (c *component) proceed(ctx context.Context) error {
+// proceed reads what there is to know, decides, and takes the next step. Unless the box's settings are right it only
+// reads: apply would do nothing, and the mistake may be a misspelt limit.
+func (c *component) proceed(ctx context.Context, settingsRight bool) error {
 	conf, err := config.LoadComponent(c.Root, c.state.Name)
 	if err != nil {
-		c.drop()
+		c.suspend()
+		return misconfigured(err)
+	}
+	err = c.listenTo(ctx, conf.Channel)
+	if !settingsRight {
+		c.suspend()
 		return err
 	}
-	if err = c.listenTo(ctx, conf.Channel); !c.news.known {
+	if !c.news.known {
 		return err
 	}
 	var p *contract.Pointer
@@ -168,7 +188,7 @@ func (c *component) proceed(ctx context.Context) error {
 	}
 	now := time.Now()
 	next, step := c.errand.Next(facts, now)
-	if next.Waits != contract.WaitBundle || !next.Tuple.Equal(c.errand.Tuple) {
+	if next.Waits != reason.Downloading || !next.Tuple.Equal(c.errand.Tuple) {
 		c.drop() // a newer promote has overtaken it
 	}
 	if !next.Tuple.Equal(c.errand.Tuple) {
@@ -180,8 +200,17 @@ func (c *component) proceed(ctx context.Context) error {
 	if step != decide.Stay || did != nil {
 		c.broken = local(did)
 	}
-	c.callForHelp(c.broken || c.errand.InVain)
 	return cmp.Or(did, err)
+}
+
+// suspend stops the work on a component, and the wait for root's answer.
+func (c *component) suspend() {
+	c.drop()
+	c.broken = false
+	c.errand.InVain = false
+	if c.errand.Waits == reason.Asked {
+		c.errand.Until = time.Time{} // root is asked again as soon as the work goes on
+	}
 }
 
 // local reports whether err is of the box's own disk. Every other error has a word.
@@ -191,7 +220,7 @@ func local(err error) bool {
 }
 
 // callForHelp makes root's heal repair folders, for as long as fetch can't use its own,
-// or gets no answer: then one of verify's may be broken.
+// or gets no answer: then one of verify's may be broken. heal also starts again the units that have a fault.
 func (c *component) callForHelp(stuck bool) {
 	var err error
 	if path := c.Root.Path(layout.Stuck, ""); stuck {
@@ -234,7 +263,7 @@ func (c *component) take(ctx context.Context, step decide.Step, release contract
 			return nil
 		}
 	}
-	if c.errand.Waits == contract.WaitSpread && now.Sub(c.noted) >= noteInterval {
+	if c.errand.Waits == reason.Spread && now.Sub(c.noted) >= noteInterval {
 		return c.note(now)
 	}
 	return nil
@@ -259,7 +288,7 @@ func (c *component) shortest(a contract.Artifact) contract.Artifact {
 func (c *component) note(now time.Time) error {
 	c.noted = now
 	return c.Disk.WriteFile(c.state.Path(layout.Pending), contract.EncodeRecord(contract.Pending{Schema: contract.One,
-		Tuple: c.errand.Tuple, WaitedMS: now.Sub(c.errand.Since).Milliseconds(), Asked: c.errand.Waits == contract.WaitRoot,
+		Tuple: c.errand.Tuple, WaitedMS: now.Sub(c.errand.Since).Milliseconds(), Asked: c.errand.Waits == reason.Asked,
 		Attempts: c.errand.Verdicts, Downloaded: c.downloaded}), 0o640)
 }
 
@@ -278,7 +307,7 @@ func (c *component) ask(now time.Time) error {
 	if err := c.Disk.WriteFile(c.state.Path(layout.Pointer), c.news.raw, 0o640); err != nil {
 		return err
 	}
-	c.errand.Waits, c.errand.Until = contract.WaitRoot, now.Add(decide.AskAgain)
+	c.errand.Waits, c.errand.Until = reason.Asked, now.Add(decide.AskAgain)
 	if err := c.note(now); err != nil {
 		return err
 	}
@@ -352,7 +381,10 @@ func (c *component) surroundings() string {
 			s += fmt.Sprintf("%s %d %d\n", p, st.Size(), st.ModTime().UnixNano())
 		}
 	}
-	s += c.state.Full()
+	s += string(c.state.Full())
+	for _, fault := range c.state.ProbeFaults() { // the prober's report changes in each round, and not when it dies
+		s += fault.Ref + string(fault.State)
+	}
 	if roll := c.state.Brief(); roll != nil { // no file changes when whoever works on a roll is killed
 		s += string(roll.Phase)
 	}

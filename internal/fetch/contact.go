@@ -6,6 +6,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/reason"
 )
 
 // A contact is how it is with the store, as people see it.
@@ -25,7 +26,7 @@ func (k *contact) heard(err error) {
 
 // show tells the service manager and the owner of the box what has changed.
 func (f *Fetcher) show(k *contact, followed []*component) {
-	k.Schema, k.Trouble, k.Waits = contract.One, "", map[contract.Component]string{}
+	k.Schema, k.Trouble, k.Waits = contract.One, "", map[contract.Component]reason.Text{}
 	status := fmt.Sprintf("following %d components", len(followed))
 	if k.deaf != nil {
 		status = fmt.Sprintf("the store does not answer: %s", k.deaf)

@@ -17,6 +17,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
@@ -62,12 +63,12 @@ func (c *component) fetch(ctx context.Context, v contract.Version, a, whole cont
 			part = "." + string(a.SHA256) + partSuffix
 		}
 		l.got, l.err = c.download(ctx, v, a, part)
-		other := errors.As(l.err, &known) && known.Word == outcome.DigestMismatch
+		other := errors.As(l.err, &known) && known.Code == reason.DigestMismatch
 		// Whatever keeps a delta from coming, the bundle may be all right. But a store that is only busy would be more so if
 		// all boxes took the bundle.
 		other = other || l.got == 0 && (tired || !errors.Is(l.err, store.ErrTransient))
 		if a.Key != whole.Key && l.err != nil && ctx.Err() == nil && other {
-			c.Log.Warn(reason(l.err)+"; taking the whole bundle instead", "component", c.state.Name)
+			c.Log.Warn(string(reasonOf(l.err))+"; taking the whole bundle instead", "component", c.state.Name)
 			var more int64
 			more, l.err = c.download(ctx, v, whole, partSuffix)
 			l.got += more
@@ -100,13 +101,13 @@ func (c *component) landed(ctx context.Context, l landing) error {
 	}
 	c.errand.Failures++
 	var known *outcome.Error
-	if errors.As(l.err, &known) && known.Word == outcome.NoSpace {
+	if errors.As(l.err, &known) && known.Code == reason.NoSpace {
 		l.err = errors.Join(l.err, c.makeRoom())
 	}
 	c.broken = local(l.err)
-	cause := reason(l.err)
+	cause := reasonOf(l.err)
 	if cause != c.errand.Cause && ctx.Err() == nil {
-		c.Log.Warn(cause, "component", c.state.Name)
+		c.Log.Warn(string(cause), "component", c.state.Name)
 	}
 	c.errand = c.errand.PutOff(c.errand.Failures, cause, time.Now())
 	c.tell()
@@ -153,7 +154,7 @@ func (c *component) download(ctx context.Context, v contract.Version, a contract
 		return 0, err
 	}
 	if free, err := durable.Free(filepath.Dir(folder)); err == nil && free < a.Size+a.TarSize+spare {
-		return 0, outcome.Defer(outcome.NoSpace, "the bundle and its tree need %d bytes below %q, so many are not free",
+		return 0, outcome.Defer(reason.NoSpace, "the bundle and its tree need %d bytes below %q, so many are not free",
 			a.Size+a.TarSize+spare, filepath.Dir(folder))
 	}
 	if err := c.Disk.Mkdir(folder, folderMode); err != nil {
@@ -176,7 +177,7 @@ func (c *component) download(ctx context.Context, v contract.Version, a contract
 			return got, err
 		}
 		if err != nil {
-			return got, outcome.Defer(outcome.DiskWord(err, outcome.Store), "downloading %q: %w", a.Key, err)
+			return got, outcome.Defer(reason.OfDisk(err, reason.Store), "downloading %q: %w", a.Key, err)
 		}
 	}
 	// Judged whole, and not while it comes: what resumes costs no more than what is left.
@@ -186,7 +187,7 @@ func (c *component) download(ctx context.Context, v contract.Version, a contract
 	if digest, size, err := contract.SumOf(io.LimitReader(part, a.Size+1)); err != nil {
 		return got, err
 	} else if size != a.Size || digest != a.SHA256 { // nothing of it is worth resuming
-		return got, errors.Join(outcome.Defer(outcome.DigestMismatch, "%q in the store is not the object that was signed",
+		return got, errors.Join(outcome.Defer(reason.DigestMismatch, "%q in the store is not the object that was signed",
 			a.Key), c.Disk.Remove(part.Name()))
 	}
 	return got, c.Disk.Rename(part.Name(), path)
@@ -220,7 +221,7 @@ func (c *component) receive(ctx context.Context, v contract.Version, a contract.
 	}
 	defer body.Close()
 	if body.Size != a.Size {
-		return 0, outcome.Defer(outcome.DigestMismatch, "%q has %d bytes in the store, %d were signed", a.Key, body.Size,
+		return 0, outcome.Defer(reason.DigestMismatch, "%q has %d bytes in the store, %d were signed", a.Key, body.Size,
 			a.Size)
 	}
 	buf := make([]byte, chunk)

@@ -42,12 +42,18 @@ type Fetcher struct {
 	Status func(format string, args ...any)
 	Beat   func() // tells a watchdog that all is well
 
+	// Supervised says that systemd runs this fetch, so that upkeep or heal must check the pipeline.
+	Supervised bool
+	// Salvaged says that Box has only what it takes to report a mistake in box.conf. Watch returns when that is gone.
+	Salvaged bool
+
 	began      time.Time // of Watch
 	components map[contract.Component]*component
 	heart      heart
 	rate       rate
 	stirred    chan struct{} // a component has told something new: the box may follow others now; of one
 	returns    atomic.Int64  // how often the store was back after a silence
+	inspection atomic.Pointer[inspection]
 }
 
 // Once looks at every component, reading all pointers anew, brings what they

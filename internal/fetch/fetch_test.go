@@ -27,6 +27,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/store"
 	"sluice/internal/trust"
@@ -236,13 +237,14 @@ func (b *testbox) says() string {
 	b.must(err)
 	beat, err := signed.Heartbeat(o.Data)
 	b.must(err)
-	return beat.Components["edge"].Pending
+	return string(beat.Components["edge"].Pending)
 }
 
 // answers writes what root would.
-func (b *testbox) answers(p contract.Pointer, o outcome.Outcome, reason string, attempt int) {
+func (b *testbox) answers(p contract.Pointer, o outcome.Outcome, why string, attempt int) {
 	b.t.Helper()
-	b.must(b.state.Save(layout.Result, contract.Result{Schema: contract.One, Tuple: p.Tuple(), Outcome: o, Reason: reason,
+	b.must(b.state.Save(layout.Result, contract.Result{Schema: contract.One, Tuple: p.Tuple(), Outcome: o,
+		Reason:  reason.Text(why),
 		Attempt: attempt, Config: contract.Sum(nil), At: contract.At(time.Now())}))
 	if o == outcome.Applied {
 		b.must(b.state.Save(layout.Applied, contract.Applied{Schema: contract.One,
@@ -303,7 +305,7 @@ func TestLongHeartbeat(t *testing.T) {
 			state := b.follow(fmt.Sprintf("c%d", i))
 			at := contract.At(time.Now())
 			b.must(state.Conclude(contract.Result{Tuple: contract.Tuple{Channel: "stable", Version: "1", PromotedAt: at},
-				Outcome: outcome.RolledBack, Reason: "gate: " + strings.Repeat("é", contract.MaxReason),
+				Outcome: outcome.RolledBack, Reason: reason.Text("gate: " + strings.Repeat("é", contract.MaxReason)),
 				Config: contract.Sum(nil), At: at}, ""))
 		}
 		b.must(b.publish(context.Background()))
@@ -311,7 +313,8 @@ func TestLongHeartbeat(t *testing.T) {
 		b.must(err)
 		beat, err := signed.Heartbeat(o.Data)
 		b.must(err)
-		if r := beat.Components["c0"].Result; len(beat.Components) != contract.MaxComponents || r.Word() != outcome.Gate {
+		if r := beat.Components["c0"].Result; len(beat.Components) != contract.MaxComponents ||
+			r.Reason.Code() != reason.Gate {
 			t.Errorf("%d components, %+v", len(beat.Components), r)
 		}
 		if !strings.Contains(b.log.String(), "only sees the first 64") {
@@ -340,6 +343,11 @@ func TestGoneComponentsAreTold(t *testing.T) {
 		b.must(os.WriteFile(old.Path(layout.ComponentConf), []byte("SLUICE_CHANNEL=none\n"), 0o644))
 		if s, there := tell(); !there || !s.Gone || s.Channel != "" {
 			t.Errorf("to be removed: %+v", s)
+		}
+		window := "SLUICE_WINDOW=" + time.Now().Add(-2*time.Hour).Format("15:04") + " 1h\n"
+		b.must(os.WriteFile(b.Root.Path(layout.BoxConf, ""), []byte(window), 0o644))
+		if s, _ := tell(); s.Pending.Code() != reason.Window || !s.Pending.List().Has(reason.Leaving) {
+			t.Errorf("its window is shut: %+v", s)
 		}
 		b.must(old.Clear())
 		if s, there := tell(); there {
@@ -449,7 +457,7 @@ func TestSpreadIsWaitedAndSurvivesARestart(t *testing.T) {
 		offset := decide.Offset(24*time.Hour, "box-1", "edge", p.PromotedAt)
 		stop := b.watch()
 		b.passes(offset / 2)
-		if b.raised() || b.store.got("bootstrap/edge/1/x") > 0 || b.says() != string(contract.WaitSpread) {
+		if b.raised() || b.store.got("bootstrap/edge/1/x") > 0 || b.says() != string(reason.Spread) {
 			t.Fatalf("it did not wait, and says %q", b.says())
 		}
 		stop()
@@ -493,7 +501,7 @@ func TestNoRoom(t *testing.T) {
 		b.raised()
 		c := b.components["edge"]
 		c.haul = &haul{stop: func() {}}
-		_ = c.landed(context.Background(), landing{err: outcome.Defer(outcome.NoSpace, "the disk is full")})
+		_ = c.landed(context.Background(), landing{err: outcome.Defer(reason.NoSpace, "the disk is full")})
 		if _, there := os.Lstat(b.state.Path(layout.Pointer)); !b.raised() || !errors.Is(there, fs.ErrNotExist) {
 			t.Errorf("verify was not told, or keeps what the pointer asks for: %v", there)
 		}
@@ -573,7 +581,7 @@ func TestDownloadIsResumed(t *testing.T) {
 		}
 		b.passes(decide.Backoff(1))
 		b.must(b.Once(context.Background()))
-		if !b.raised() || b.components["edge"].downloaded != size || b.says() != string(contract.WaitRoot) {
+		if !b.raised() || b.components["edge"].downloaded != size || b.says() != string(reason.Asked) {
 			t.Errorf("%d bytes were downloaded in all, of %d; it says %q", b.components["edge"].downloaded, size, b.says())
 		}
 	})
@@ -725,7 +733,7 @@ func TestNobodyWaitsForADownload(t *testing.T) {
 		b.store.stall = "bootstrap/edge/1/x"
 		defer b.watch()()
 		b.passes(2 * time.Second)
-		if b.raised() || b.says() != string(contract.WaitBundle) {
+		if b.raised() || b.says() != string(reason.Downloading) {
 			t.Fatalf("the heartbeat says %q", b.says())
 		}
 		b.promoteOf("other", "1", 0, []byte("other"))
@@ -1050,8 +1058,9 @@ func TestContact(t *testing.T) {
 		_, err := store.PutBytes(context.Background(), b.store, contract.SerialKey, []byte("x"), store.Condition{})
 		b.must(err)
 		b.passes(time.Minute)
-		if c := record.Optional[contract.Contact](b.state, layout.Contact); c == nil || !strings.Contains(c.Waits["edge"],
-			": ") {
+		if c := record.Optional[contract.Contact](b.state, layout.Contact); c == nil ||
+			!strings.Contains(string(c.Waits["edge"]),
+				": ") {
 			t.Errorf("a pointer that is none: %+v", c)
 		}
 	})

@@ -1,14 +1,13 @@
 package fetch
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"maps"
 	"reflect"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/store"
 	"sluice/internal/trust"
@@ -28,6 +28,10 @@ const (
 	heartRetry    = 30 * time.Second
 )
 
+// heartRest is how long a heartbeat waits to be made anew, if no component has news: each of them looks by itself, and
+// a heartbeat reads the records of all.
+const heartRest = 500 * time.Millisecond
+
 // A heart says what the components tell it. It has a clock of its own, so that
 // nothing holds it up.
 type heart struct {
@@ -39,7 +43,8 @@ type heart struct {
 	failed bool            // the last one could not be written
 	twin   string          // the boot of another machine that reports under this label
 	alone  time.Time       // when twin is forgotten, if the other is silent
-	news   chan struct{}   // a component has told something; of one
+	news   chan struct{}   // a component has told something new; of one
+	looked chan struct{}   // one has told the same again, though those that are to go may have moved on; of one
 
 	mu   sync.Mutex
 	told map[contract.Component]contract.ComponentStatus
@@ -52,7 +57,7 @@ func (c *component) tell() {
 		s.Target = string(c.news.pointer.Payload.Current.Version)
 	}
 	s.Downloaded = c.downloaded
-	s.Pending = contract.Clip(cmp.Or(c.state.Full(), c.trouble, c.errand.Cause, string(c.errand.Waits)))
+	s.Pending = c.pending()
 	c.heart.mu.Lock()
 	if c.heart.told == nil {
 		c.heart.told = map[contract.Component]contract.ComponentStatus{}
@@ -62,8 +67,9 @@ func (c *component) tell() {
 	c.heart.mu.Unlock()
 	if changed {
 		wake(c.stirred)
+		wake(c.heart.news)
 	}
-	wake(c.heart.news)
+	wake(c.heart.looked)
 }
 
 // wake wakes who waits for a channel of one. It never blocks.
@@ -88,6 +94,11 @@ func (f *Fetcher) pulse(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-f.heart.news:
+		case <-f.heart.looked:
+			select {
+			case <-f.heart.news:
+			case <-time.After(heartRest):
+			}
 		case <-time.After(time.Until(f.heart.next)):
 		}
 		if err := f.publish(ctx); err != nil {
@@ -101,57 +112,62 @@ func (f *Fetcher) pulse(ctx context.Context) {
 func (f *Fetcher) publish(ctx context.Context) error {
 	// First: if it says that a new setup is there, what is read of the others after that knows of it, too.
 	box := ComponentStatus(record.State{Root: f.Root, Name: layout.Box})
+	h := &f.heart
+	h.mu.Lock()
+	told := maps.Clone(h.told)
+	h.mu.Unlock()
 	names, err := config.Components(f.Root)
-	if err != nil {
-		f.heart.next = time.Now().Add(heartRetry)
+	if err != nil { // each component tells why
+		names = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(names, maps.Keys(told)))))
+	}
+	if err != nil && len(told) == 0 {
+		h.next = time.Now().Add(heartRetry)
 		return err
 	}
 	key, id, err := f.identity(names)
 	if err != nil {
 		return f.unheard(err)
 	}
-	now, followed := time.Now(), len(names)
-	names = names[:min(followed, contract.MaxComponents)]
+	now := time.Now()
 	beat := contract.Heartbeat{Schema: contract.One, Deployment: id, Boot: record.Boot(),
 		Label: contract.Label(f.Box.Label), Fleet: f.Box.Fleet,
 		Platform: contract.Here(),
 		Speaks:   contract.Spoken, Components: map[contract.Component]contract.ComponentStatus{}}
-	h := &f.heart
-	h.mu.Lock()
-	told := maps.Clone(h.told)
-	h.mu.Unlock()
-	for _, name := range names {
-		state, s := record.State{Root: f.Root, Name: name}, box
-		if name != layout.Box {
-			s = ComponentStatus(state)
-		}
-		s.Target, s.Downloaded, s.Pending = told[name].Target, told[name].Downloaded, told[name].Pending
-		s.Pending = cmp.Or(s.Pending, contract.Clip(state.NewValues(now)))
-		beat.Components[name] = s
-	}
+	// Before the others: if a component is not there any more, what has waited for that says that it is due.
 	gone, err := record.Gone(f.Root)
 	for _, name := range gone {
 		state := record.State{Root: f.Root, Name: name}
-		if state.Removed() || len(beat.Components) == contract.MaxComponents {
+		if state.Removed() {
 			continue
 		}
 		s := ComponentStatus(state)
-		if by, nerr := state.NeededBy(); nerr == nil && by != "" {
-			s.Pending = fmt.Sprintf("%s: %s needs it", contract.WaitGone, by)
-		}
+		s.Pending = join(f.inspected().pipelineReasons(name, time.Time{}).Text(), removalWaits(state, now))
 		s.Gone = true
 		beat.Components[name] = s
 	}
 	if err != nil {
 		f.Log.Debug(err.Error())
 	}
+	for _, name := range names {
+		if beat.Components[name].Gone { // since the names were read
+			continue
+		}
+		state, s := record.State{Root: f.Root, Name: name}, box
+		newValues := state.NewValues(now) // first: if apply has looked by now, the status has its result
+		if name != layout.Box {
+			s = ComponentStatus(state)
+		}
+		s.Target, s.Downloaded, s.Pending = told[name].Target, told[name].Downloaded, told[name].Pending
+		s.Pending = join(s.Pending, newValues)
+		beat.Components[name] = s
+	}
 	said := string(fit(beat))
 	if now.Before(h.next) && (said == h.said || h.failed) {
 		return nil
 	}
-	if followed > len(names) {
-		f.Log.Warn(fmt.Sprintf("this box follows %d components, but the operator only sees the first %d", followed,
-			len(names)))
+	if len(beat.Components) > contract.MaxComponents {
+		f.Log.Warn(fmt.Sprintf("this box has %d components, but the operator only sees the first %d, by their trouble",
+			len(beat.Components), contract.MaxComponents))
 	}
 	beat.At = contract.At(now)
 	ctx, cancel := context.WithTimeout(ctx, requestLimit)
@@ -165,53 +181,15 @@ func (f *Fetcher) publish(ctx context.Context) error {
 	return f.logs(ctx, beat.Label, key, names)
 }
 
-// fit encodes a heartbeat. If it would be too long to be read, what is long past is left out, then
-// details, and then the ends of reasons.
-func fit(beat contract.Heartbeat) []byte {
-	data := beat.Encode()
-	for past, most := contract.MaxBefore, contract.MaxReason; len(data) > contract.MaxHeartbeat && most > 0; {
-		if past > 0 {
-			past /= 2
-		} else {
-			most /= 2
-		}
-		cut := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), most)], "") }
-		for name, s := range beat.Components {
-			if past == 0 {
-				s.Drift, s.Front, s.Pending = worst(s.Drift, cut), nil, cut(s.Pending)
-			}
-			if s.Result != nil {
-				r := *s.Result
-				if r.Unfit != nil {
-					unfit := *r.Unfit
-					unfit.Reason, r.Unfit = cut(unfit.Reason), &unfit
-				}
-				r.Before = r.Before[:min(len(r.Before), past)]
-				r.Reason, s.Result = cut(r.Reason), &r
-			}
-			beat.Components[name] = s
-		}
-		data = beat.Encode()
+// removalWaits says what the removal of a component waits for, except a hold, which its status has.
+func removalWaits(state record.State, now time.Time) reason.Text {
+	if by, err := state.NeededBy(); err == nil && by != "" {
+		return reason.Of(reason.Leaving, "%s needs it", by).Text()
 	}
-	return data
-}
-
-// worst keeps of what has drifted the one thing that decides what the operator sees.
-func worst(d *contract.Drift, cut func(string) string) *contract.Drift {
-	if d == nil {
-		return nil
+	if err := config.MayRoll(state.Root, state.Name, false, now); outcome.CodeOf(err) == reason.Window {
+		return join(reasonOf(err), reason.Text(reason.Leaving))
 	}
-	for _, s := range []contract.NodeState{contract.NodeDown, contract.NodeLooping, contract.NodeDrifted,
-		contract.NodeDamaged, contract.NodeChanged} {
-		for _, r := range d.Refs {
-			if r.State == s {
-				r.Text = cut(r.Text)
-				return &contract.Drift{Schema: d.Schema, At: d.At, Applied: d.Applied, SetDamaged: d.SetDamaged,
-					Refs: []contract.DriftRef{r}}
-			}
-		}
-	}
-	return nil
+	return ""
 }
 
 // unheard notes that a heartbeat could not be published, and says so once.
@@ -261,18 +239,8 @@ func (f *Fetcher) other(ctx context.Context, own contract.Heartbeat, key ed25519
 	return h.twin
 }
 
-// reason is an error as a heartbeat tells it: a stable word, then prose.
-func reason(err error) string {
-	var known *outcome.Error
-	var config *outcome.ConfigError
-	switch {
-	case errors.As(err, &known):
-		return err.Error()
-	case errors.As(err, &config):
-		return string(outcome.Configuration) + ": " + err.Error()
-	}
-	return string(outcome.DiskWord(err, outcome.Store)) + ": " + err.Error()
-}
+// reasonOf is an error as a heartbeat tells it.
+func reasonOf(err error) reason.Text { return outcome.ReasonOf(err, reason.Store).Text() }
 
 // ComponentStatus is what anybody can read of a component on a box.
 func ComponentStatus(state record.State) contract.ComponentStatus {
@@ -280,6 +248,7 @@ func ComponentStatus(state record.State) contract.ComponentStatus {
 	if conf, err := config.LoadComponent(state.Root, state.Name); err == nil {
 		s.Channel = string(conf.Channel)
 	}
+	s.Drift = state.DriftWithProbes()
 	if a := record.Optional[contract.Applied](state, layout.Applied); a != nil {
 		s.Running = string(a.Version)
 	}
@@ -290,7 +259,6 @@ func ComponentStatus(state record.State) contract.ComponentStatus {
 	}
 	s.Journal = state.Brief()
 	s.Trial = record.Optional[contract.Trial](state, layout.Trial)
-	s.Drift = record.Optional[contract.Drift](state, layout.Drift)
 	s.Front = record.Optional[contract.Verdict](state, layout.Verdict)
 	return s
 }

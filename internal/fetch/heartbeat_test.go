@@ -7,6 +7,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // However much a box has to say, its heartbeat can be read. What is long past goes first.
@@ -14,7 +15,8 @@ func TestHeartbeatsFit(t *testing.T) {
 	for components, past := range map[int]int{1: contract.MaxBefore, contract.MaxComponents: 0} {
 		t.Run(fmt.Sprint(components), func(t *testing.T) {
 			r := contract.Result{Schema: contract.One, Tuple: contract.Tuple{Channel: "stable", Version: "1"},
-				Outcome: outcome.RolledBack, Reason: strings.Repeat("x", contract.MaxReason), Config: contract.Sum(nil)}
+				Outcome: outcome.RolledBack, Reason: reason.Text(strings.Repeat("x", contract.MaxReason)),
+				Config: contract.Sum(nil)}
 			for range contract.MaxBefore {
 				r.Before = append(r.Before, r.Ended())
 			}

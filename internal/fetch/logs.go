@@ -1,6 +1,8 @@
 package fetch
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"fmt"
@@ -19,18 +21,14 @@ import (
 )
 
 // logs publishes what the services that failed logged last, when that has changed: the newest
-// first, as much as there is room for. Logs may be secret, and others read the store: only those who
+// first. Logs may be secret, and others read the store: only those who
 // may promote can decrypt them. The box signs them, since everybody could encrypt some.
 func (f *Fetcher) logs(ctx context.Context, label contract.Label, key ed25519.PrivateKey,
 	names []contract.Component) error {
 	if f.Box.LogLines == 0 { // the owner of the box keeps them
 		return nil
 	}
-	type log struct {
-		at   time.Time
-		text []byte
-	}
-	var all []log
+	var all []failedLog
 	var newest trust.Set
 	for _, name := range names {
 		state := record.State{Root: f.Root, Name: name}
@@ -42,16 +40,10 @@ func (f *Fetcher) logs(ctx context.Context, label contract.Label, key ed25519.Pr
 			continue // no service has failed
 		}
 		if text, err := durable.ReadFile(state.Path(layout.FailedLog), contract.MaxLog); err == nil {
-			all = append(all, log{st.ModTime(), text})
+			all = append(all, failedLog{name, st.ModTime(), text})
 		}
 	}
-	slices.SortFunc(all, func(a, b log) int { return b.at.Compare(a.at) })
-	var text []byte
-	for _, l := range all {
-		if len(text)+len(l.text) <= contract.MaxLog {
-			text = append(text, l.text...)
-		}
-	}
+	text := joinLogs(all)
 	said := contract.Sum(fmt.Appendf(text[:len(text):len(text)], "%d", newest.Number)) // other keys may count
 	if len(text) == 0 || said == f.heart.logged {
 		return nil
@@ -72,4 +64,32 @@ func (f *Fetcher) logs(ctx context.Context, label contract.Label, key ed25519.Pr
 		f.heart.logged = said
 	}
 	return err
+}
+
+// A failedLog is what root has kept of the services of a component that failed last.
+type failedLog struct {
+	component contract.Component
+	at        time.Time
+	text      []byte
+}
+
+// joinLogs returns logs as one of at most contract.MaxLog bytes, the newest first. Each has an equal share of the room,
+// and what a short one leaves. Of a longer one the end stays.
+func joinLogs(logs []failedLog) []byte {
+	slices.SortFunc(logs, func(a, b failedLog) int { return cmp.Compare(len(a.text), len(b.text)) })
+	room := contract.MaxLog
+	for i, l := range logs {
+		if share := room / (len(logs) - i); len(l.text) > share {
+			head := fmt.Appendf(nil, "Of component %s, there is only room for this:\n", l.component)
+			end := l.text[len(l.text)-max(0, share-len(head)):]
+			logs[i].text = append(head, bytes.ToValidUTF8(end, nil)...)
+		}
+		room -= len(logs[i].text)
+	}
+	slices.SortFunc(logs, func(a, b failedLog) int { return b.at.Compare(a.at) })
+	var text []byte
+	for _, l := range logs {
+		text = append(text, l.text...)
+	}
+	return text
 }

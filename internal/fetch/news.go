@@ -9,6 +9,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
@@ -131,7 +132,7 @@ const gapProbe = 16
 // it is the chain that lacks a link.
 func (c *component) missing(ctx context.Context, end int, bad error) error {
 	var e *outcome.Error
-	if !errors.As(bad, &e) || e.Word != outcome.BadSignature {
+	if !errors.As(bad, &e) || e.Code != reason.BadSignature {
 		return bad
 	}
 	for n := end + 2; n <= end+gapProbe; n++ {

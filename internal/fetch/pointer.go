@@ -11,6 +11,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/store"
 )
@@ -41,7 +42,7 @@ func Pointer(ctx context.Context, root layout.Root, s store.Store, name contract
 	defer cancel()
 	o, err := store.Pointer(ctx, s, contract.Spoken, name, conf.Channel)
 	if err != nil {
-		return outcome.Defer(outcome.Store, "%w", err)
+		return outcome.Defer(reason.Store, "%w", err)
 	}
 	if folder == "" {
 		return out(o.Data)
@@ -86,7 +87,7 @@ func trustDocuments(ctx context.Context, disk *durable.Disk, s store.Store, stat
 			return nil, err
 		}
 		if failed = err; err != nil {
-			failed = outcome.Defer(outcome.Store, "%w", err)
+			failed = outcome.Defer(reason.Store, "%w", err)
 		} else {
 			failed = disk.WriteFile(filepath.Join(folder, layout.StepName(n)), data, 0o644)
 		}

@@ -16,14 +16,25 @@ import (
 func (f *Fetcher) Watch(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
-	f.began, f.heart.news, f.stirred = time.Now(), make(chan struct{}, 1), make(chan struct{}, 1)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	f.began = time.Now()
+	f.heart.news = make(chan struct{}, 1)
+	f.heart.looked = make(chan struct{}, 1)
+	f.stirred = make(chan struct{}, 1)
 	all.Go(func() { f.pulse(ctx) })
 	heard := make(chan error)
 	all.Go(func() { f.listen(ctx, heard) })
 	changed := time.Now()
 	watched := map[*component]bool{}
 	var k contact
+	var inspector inspector
 	for {
+		news := f.inspect(&inspector, time.Now())
+		if f.Salvaged && f.inspected().mistake == nil {
+			f.Log.Info("box.conf is right again: ending, to be started with its settings")
+			return nil
+		}
 		followed, err := f.followed()
 		if err != nil {
 			f.Log.Debug(err.Error())
@@ -35,6 +46,11 @@ func (f *Fetcher) Watch(ctx context.Context) error {
 				all.Go(func() { c.watch(ctx) })
 			}
 			alive = alive && c.moved.Load()
+		}
+		if news {
+			for c := range watched {
+				wake(c.reinspected)
+			}
 		}
 		if alive { // one that hangs is noticed by the watchdog
 			for _, c := range followed {

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"sluice/internal/backup"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // counting returns which rows count for what is promoted: see deciding.
@@ -31,7 +31,7 @@ func Untaken(p contract.Pointer, rows []Row) bool {
 			return false
 		}
 		// A stranger with the deployment file can report as many boxes as he likes.
-		failed = failed || !r.New && (r.State == RolledBack || r.State == RollbackFailed || r.State == Refused)
+		failed = failed || !r.New && r.GaveUp()
 	}
 	return failed
 }
@@ -83,6 +83,23 @@ func NeverRan(p contract.Pointer, v contract.Version, rows []Row) bool {
 		!slices.ContainsFunc(rows, func(r Row) bool { return r.mayHaveRun(p, v) && counts(r) })
 }
 
+// failedBefore warns if the goal of a rollback had failed on boxes when they had it last.
+func failedBefore(p Proposal) (warnings []string) {
+	tried := func(e contract.Ended) bool { return e.Version == p.To && (took(e) || failed(e)) }
+	var where []Row
+	for r := range p.Boxes() {
+		last := slices.IndexFunc(r.endings, tried)
+		if last >= 0 && failed(r.endings[last]) {
+			where = append(where, r)
+		}
+	}
+	if len(where) == 0 || p.From == p.To { // going there again, with the data, is the answer to that failure
+		return nil
+	}
+	return []string{fmt.Sprintf("%s %s had failed on %s. To see why: 'sluice history %[1]s -box %[4]s'. To go further "+
+		"back, add -to VERSION", p.Component, p.To, some(boxes(where)), where[0].Label)}
+}
+
 // mayHaveRun reports whether a box runs an earlier release of a pointer, or may have run it. Only what it
 // has said since something else took the place of that release counts against that: whoever writes to the
 // store can put old heartbeats back, or hide them, and must not choose where a rollback goes.
@@ -116,7 +133,7 @@ func dataLeft(followers iter.Seq[Row], v contract.Version, now time.Time) *DataL
 		ran := slices.DeleteFunc(slices.Clone(r.endings), func(e contract.Ended) bool { return !took(e) })
 		for i := 1; i < len(ran); i++ {
 			at := ran[i-1].At.Time
-			if ran[i].Version != v || ran[i-1].Version == v || now.Sub(at) > backup.Age {
+			if ran[i].Version != v || ran[i-1].Version == v || now.Sub(at) > contract.DataRetention {
 				continue
 			}
 			if out.Boxes = append(out.Boxes, r); out.Oldest.IsZero() || at.Before(out.Oldest) {
@@ -163,13 +180,13 @@ func (o *Operator) LastUpdate(ctx context.Context, ch contract.Channel) ([]Shown
 		}
 	}
 	if last.IsZero() {
-		return nil, outcome.Refuse(outcome.NoArtifact, "nothing was ever promoted on channel %s", ch)
+		return nil, outcome.Refuse(reason.NoArtifact, "nothing was ever promoted on channel %s", ch)
 	}
 	all = slices.DeleteFunc(all, func(s Shown) bool {
 		return len(s.Payload.Audit) == 0 || s.Payload.Audit[0].Op != update.Op
 	})
 	if len(all) == 0 {
-		return nil, outcome.Refuse(outcome.NoArtifact, "the last update of channel %s, to %s by %s, is undone already. To "+
+		return nil, outcome.Refuse(reason.NoArtifact, "the last update of channel %s, to %s by %s, is undone already. To "+
 			"go further back, name a component: sluice rollback COMPONENT", ch, update.To, update.Actor)
 	}
 	return all, nil

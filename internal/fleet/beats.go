@@ -14,6 +14,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
@@ -46,6 +47,8 @@ type beat struct {
 	accepted contract.AcceptedBox // the zero value: no operator has accepted it
 	written  time.Time            // by this machine's clock; zero if the store does not tell
 	err      error
+
+	setupDue time.Time // when it is to begin with a new setup at the latest; zero if there is none
 }
 
 // age returns how old a heartbeat is, and how far the clock of its box is ahead. The
@@ -205,7 +208,7 @@ func (h *hearing) keysOf(ctx context.Context, label contract.Label) (said[contra
 	}
 	keys, err := h.enrolment(ctx, label)
 	if store.IsNotExist(err) {
-		err = outcome.Refuse(outcome.BadSignature, "no box of this name was enrolled. If it is yours, enroll it again")
+		err = outcome.Refuse(reason.BadSignature, "no box of this name was enrolled. If it is yours, enroll it again")
 	}
 	return keys, err
 }
@@ -221,7 +224,7 @@ func (h *hearing) enrolment(ctx context.Context, label contract.Label) (said[con
 			return e.Payload.BoxKeys, err
 		})
 	if at, gone := h.listed.Payload.Forgotten[keys.What.Digest()]; err == nil && gone {
-		err = outcome.Refuse(outcome.Replay, "this box was forgotten at %s, and somebody has put its enrolment back. If "+
+		err = outcome.Refuse(reason.Replay, "this box was forgotten at %s, and somebody has put its enrolment back. If "+
 			"the box is yours, run 'sluice forget' once more, and enroll it again", at)
 	}
 	return keys, err

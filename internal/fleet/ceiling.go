@@ -11,6 +11,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
@@ -29,7 +30,8 @@ func (o *Operator) followers(ctx context.Context, beats []beat) pointers {
 			continue
 		}
 		age, _ := b.age(o.Now())
-		if s, _ := state(own, p, age, o.Now()); s != Waiting && s != Rolling {
+		seen := observation{ComponentStatus: own, pointer: p, now: o.Now(), age: age, due: turn(p)}
+		if s, _ := seen.describe(); s != Waiting && s != Rolling {
 			continue
 		}
 		if _, known := setups[ch]; !known { // who can't read it sees what boxes report
@@ -41,7 +43,7 @@ func (o *Operator) followers(ctx context.Context, beats []beat) pointers {
 				all[c] = contract.ComponentStatus{Channel: string(next)}
 			}
 		}
-		beats[i].Components, more = all, true
+		beats[i].Components, beats[i].setupDue, more = all, turn(p), true
 	}
 	if more {
 		o.show(ctx, shown, beats)
@@ -102,7 +104,7 @@ func (o *Operator) stranded(ctx context.Context, of func(beat) bool, needs ...ne
 			}
 		}
 		if len(labels) > 0 {
-			return outcome.Refuse(outcome.UpgradeNeeded,
+			return outcome.Refuse(reason.UpgradeNeeded,
 				"these boxes are too old to read %s %s, which is needed because of %s: %s. Update component sluice there "+
 					"first. With -strand they are left behind", n.ladder, n.step, n.because, strings.Join(labels, ", "))
 		}

@@ -12,6 +12,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/trust"
 )
 
@@ -21,7 +22,7 @@ func (o *Operator) unpack(ctx context.Context, c contract.Component, r contract.
 	a, _ := r.For(contract.Here())
 	object, err := o.Store.Get(ctx, a.Key, limit, "")
 	if err == nil && contract.Sum(object.Data) != a.SHA256 {
-		err = outcome.Refuse(outcome.DigestMismatch, "%q of %s is not what was signed: find out who writes there", a.Key,
+		err = outcome.Refuse(reason.DigestMismatch, "%q of %s is not what was signed: find out who writes there", a.Key,
 			o.Store)
 	}
 	if err == nil {

@@ -17,6 +17,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
@@ -152,7 +153,7 @@ func (o *Operator) spread(ctx context.Context, a contract.Artifact, dir string) 
 	// Whoever writes to the store could otherwise fill the disk here.
 	_, err = bundle.UnpackAny(&durable.Disk{Scratch: true}, io.LimitReader(body, a.Size), dir, a)
 	if errors.Is(err, bundle.ErrBad) && !errors.Is(err, store.ErrTransient) {
-		err = outcome.Refuse(outcome.DigestMismatch, "%q of %s is not what was signed: find out who writes there (%w)", a.Key,
+		err = outcome.Refuse(reason.DigestMismatch, "%q of %s is not what was signed: find out who writes there (%w)", a.Key,
 			o.Store, err)
 	}
 	return err

@@ -85,16 +85,6 @@ func TestBasesAreDifferent(t *testing.T) {
 	}
 }
 
-// A release without a bundle, which a key for only one channel could sign, restarts nothing that anybody knows of.
-func TestReleaseWithoutBundles(t *testing.T) {
-	o := open(t, nil)
-	var told []string
-	o.Tell = func(text string) { told = append(told, text) }
-	if units := o.Restarts(t.Context(), "edge", contract.Release{Version: "1"}); len(units) > 0 || len(told) != 1 {
-		t.Errorf("%q, %q", units, told)
-	}
-}
-
 // cutOff is a store whose bundles and heartbeats break off.
 type cutOff struct{ store.Store }
 

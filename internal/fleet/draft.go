@@ -15,6 +15,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
@@ -116,7 +117,7 @@ func (h *Home) Precedes(d Draft) (trust.Set, error) {
 		err = fmt.Errorf("%w. If there are newer ones, take a new deployment file along, from 'sluice init -o FILE'", err)
 	}
 	if err == nil && d.Document.Deployment != set.Document.Deployment {
-		err = outcome.Refuse(outcome.WrongDeployment, "the file is of deployment %s, not of %s", d.Document.Deployment,
+		err = outcome.Refuse(reason.WrongDeployment, "the file is of deployment %s, not of %s", d.Document.Deployment,
 			set.Document.Deployment)
 	}
 	return set, err
@@ -218,7 +219,7 @@ func RemoveKey(id string, families []contract.Ladder) func(*contract.TrustPayloa
 			maps.DeleteFunc(p.Only, func(_ contract.Target, ids []string) bool { return len(ids) == 0 })
 		}
 		if !found {
-			return outcome.Usage("key %q is in none of these families. See 'sluice trust show'", id)
+			return outcome.Guide("key %q is in none of these families. See 'sluice trust show'", id)
 		}
 		return nil
 	}

@@ -18,6 +18,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
@@ -219,9 +220,9 @@ func (o *Operator) fresh(ctx context.Context, t contract.Target, p trust.Pointer
 	case err != nil:
 		return err
 	case p.PromotedAt.Before(last.Time) && p.PromotedAt.IsZero():
-		return outcome.Refuse(outcome.Replay, "it is gone, but there was a promote at %s", last)
+		return outcome.Refuse(reason.Replay, "it is gone, but there was a promote at %s", last)
 	case p.PromotedAt.Before(last.Time):
-		return outcome.Refuse(outcome.Replay, "it is from %s, but there was a newer promote at %s. If that was a moment "+
+		return outcome.Refuse(reason.Replay, "it is from %s, but there was a newer promote at %s. If that was a moment "+
 			"ago, a replica lags: look again", p.PromotedAt, last)
 	case p.PromotedAt.IsZero():
 		return nil
@@ -268,7 +269,7 @@ func (o *Operator) onlyMajor(ctx context.Context, t contract.Target) error {
 			o.Tell(fmt.Sprintf("Nobody who counts has signed %q of %s: find out who wrote it, and remove it", key, o.Store))
 			continue
 		}
-		return outcome.Refuse(outcome.UpgradeNeeded, "%s on %s also has a pointer of major %d, %q, which this sluice can't "+
+		return outcome.Refuse(reason.UpgradeNeeded, "%s on %s also has a pointer of major %d, %q, which this sluice can't "+
 			"write: upgrade this sluice first, or some boxes will not hear of the promote", t.Component, t.Channel, major, key)
 	}
 	return nil

@@ -2,7 +2,6 @@ package fleet
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -10,8 +9,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +17,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 	"sluice/test/signed"
@@ -507,7 +505,7 @@ func TestCeilings(t *testing.T) {
 	refused := func(err error, says string) {
 		t.Helper()
 		var e *outcome.Error
-		if !errors.As(err, &e) || e.Word != outcome.UpgradeNeeded || !strings.Contains(err.Error(), says) ||
+		if !errors.As(err, &e) || e.Code != reason.UpgradeNeeded || !strings.Contains(err.Error(), says) ||
 			!strings.Contains(err.Error(), "old-1, old-2. ") {
 			t.Error(err)
 		}
@@ -536,7 +534,7 @@ func TestCeilings(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range rows {
-		if stuck := r.State == Unreadable && strings.HasPrefix(r.Reason,
+		if stuck := r.State == Unreadable && strings.HasPrefix(string(r.Reason),
 			"upgrade-needed: needs a newer sluice: the box reads pointer [1.1], but this is "+
 				"1.2"); stuck != (r.Label == "old-1" || r.Label == "old-2") {
 			t.Errorf("%s: %s, %s", r.Label, r.State, r.Reason)
@@ -584,15 +582,16 @@ func TestStatusOfNewerDocuments(t *testing.T) {
 			if err != nil || len(rows) != 3 {
 				t.Fatalf("%+v, %v", rows, err)
 			}
-			if r := rows[0]; r.State != Unreadable || !strings.Contains(r.Reason, "needs a newer sluice") ||
-				!strings.Contains(r.Reason, "edge on stable, promoted at "+p.PromotedAt.String()) {
+			if r := rows[0]; r.State != Unreadable || !strings.Contains(string(r.Reason), "needs a newer sluice") ||
+				!strings.Contains(string(r.Reason), "edge on stable, promoted at "+p.PromotedAt.String()) {
 				t.Errorf("%+v", r)
 			}
 			if r := rows[1]; r.State != Waiting {
 				t.Errorf("another channel: %+v", r)
 			}
 			if r := rows[2]; r.State != Unreadable || r.Label != "box-3" ||
-				!strings.Contains(r.Reason, "needs a newer sluice: heartbeat 2.0: unsupported major (this sluice reads 1)") {
+				!strings.Contains(string(r.Reason),
+					"needs a newer sluice: heartbeat 2.0: unsupported major (this sluice reads 1)") {
 				t.Errorf("%+v", r)
 			}
 			// Nor does anybody write over it.
@@ -669,246 +668,8 @@ func TestKeyThatBoxesDoNotTrust(t *testing.T) {
 	}
 }
 
-func TestStates(t *testing.T) {
-	now := time.Unix(100_000, 0)
-	p := &contract.Pointer{Component: "edge", Channel: "stable", PromotedAt: contract.At(now.Add(-time.Minute)),
-		Payload: contract.PointerPayload{Current: release("2")}}
-	res := func(o outcome.Outcome, reason string) *contract.Result {
-		return &contract.Result{Tuple: p.Tuple(), Outcome: o, Reason: reason}
-	}
-	old, late := *p, *p
-	old.PromotedAt, late.PromotedAt = contract.At(now.Add(-time.Hour)), contract.At(now.Add(-12*time.Minute))
-	ahead := res(outcome.Applied, "")
-	ahead.PromotedAt = contract.At(now)
-	type status = contract.ComponentStatus
-	roll := func(phase contract.Phase, node string, tries int, age time.Duration) status {
-		return status{Journal: &contract.JournalBrief{Phase: phase, Node: node, Tries: tries,
-			StartedAt: contract.At(now.Add(-age))}}
-	}
-	runs := func(reason string, drift ...contract.NodeState) status {
-		c := status{Running: "2", Result: res(outcome.Applied, reason), Drift: &contract.Drift{}}
-		for i, s := range drift {
-			c.Drift.Refs = append(c.Drift.Refs, contract.DriftRef{Ref: fmt.Sprint("service:", i), State: s, Text: "x"})
-		}
-		return c
-	}
-	stopped := runs("", contract.NodeDown)
-	stopped.Running, stopped.Result = "1", res(outcome.RolledBack, "gate: x")
-	for name, c := range map[string]struct {
-		status status
-		p      *contract.Pointer
-		age    time.Duration
-		want   State
-		reason string
-		wants  bool
-	}{
-		"current":           {status{Running: "2"}, p, 0, Current, "", false},
-		"current, a unit":   {runs("arm: a.timer: x"), p, 0, Current, "arm: a.timer: x", true},
-		"current, off":      {runs("off: a.timer"), p, 0, Current, "off: a.timer", false},
-		"current, unproved": {runs("unproved: tcp"), p, 0, Current, "unproved: tcp", false},
-		"put back":          {runs("", contract.NodeUp), p, 0, Current, "", false},
-		"can't be seen":     {runs("", contract.NodeUnknown), p, 0, Current, "", false},
-		"changed":           {runs("", contract.NodeChanged), p, 0, Changed, "changed: 0: x", false},
-		"changed, and off": {runs("off: a.timer", contract.NodeChanged), p, 0, Changed, "changed: 0: x; off: a.timer",
-			false},
-		"drifted": {runs("", contract.NodeChanged, contract.NodeDrifted), p, 0, Drifted, "drifted: 1: x", true},
-		"damaged": {runs("", contract.NodeDamaged), p, 0, Drifted, "drifted: 0: x", true},
-		"looping": {runs("", contract.NodeDrifted, contract.NodeLooping), p, 0, Looping, "looping: 1: x", true},
-		"down": {runs("", contract.NodeLooping, contract.NodeDown, contract.NodeDown), p, 0, Down,
-			"down: 1: x; 2: x", true},
-		"down, much of it": {runs("", contract.NodeDown, contract.NodeDown, contract.NodeDown, contract.NodeDown,
-			contract.NodeDown), p, 0, Down, "down: 0: x; 1: x; 2: x; and 2 more", true},
-		"down, after it was rolled back": {stopped, p, 0, RolledBack, "gate: x; down: 0: x", true},
-		"waiting":                        {status{Running: "1"}, p, 0, Waiting, "unseen", false},
-		"its turn has not come": {status{Running: "1", Pending: "spread"}, p, 0, Waiting,
-			"spread", false},
-		"it is off": {status{Running: "1", Target: "1", Pending: "asked"}, p, 2 * time.Minute, Waiting,
-			"unseen: last seen 2m ago, has not heard of it", false},
-		"it spoke right after the promote, and the store's clock ticks in seconds": {status{Running: "1",
-			Pending: "store: x"}, p, time.Minute + 900*time.Millisecond, Waiting, "store: x", false},
-		"it is off since long": {status{Running: "1", Target: "1", Pending: "asked"}, &late, 14 * time.Minute, Behind,
-			"behind: last seen 14m ago, has not heard of it", true},
-		"it still speaks of the promote before": {status{Running: "1", Pending: "soak: x", Result: &contract.Result{
-			Outcome: outcome.RolledBack, Reason: "soak: x; last lines"}}, p, 0, Waiting, "unseen", false},
-		"deferred": {status{Running: "1", Result: res(outcome.Deferred, "needs: x")}, p, 0, Waiting, "needs: x", false},
-		"rolling":  {roll("gating", "", 0, 0), p, 0, Rolling, "rolling: proving itself", false},
-		"a service does not stop": {roll("converging", "service:a.service service:b.service", 0, 51*time.Second), p, 0,
-			Rolling, "rolling: installing, begun 51s ago, waits for a.service b.service", false},
-		"and still does not": {roll("converging", "service:a.service", 0, time.Hour), p, 0, Rolling,
-			"slow: installing, begun 1h ago, waits for a.service", true},
-		"a captured box": {roll("converging", "service:$(x).service service:a.service;x", 0, 51*time.Second), p, 0,
-			Rolling, "rolling: installing, begun 51s ago", false},
-		"cut": {roll(contract.Cut, "gating", 0, time.Minute), p, 0, Rolling,
-			"cut: interrupted while proving itself, begun 1m ago", false},
-		"cut, of an older box": {status{Journal: &contract.JournalBrief{Phase: contract.Cut, Node: "gating"}}, p, 0,
-			Rolling, "cut: interrupted while proving itself", false},
-		"nobody recovers it": {roll(contract.Cut, "gating", 0, 6*time.Minute), p, 0, Rolling,
-			"stuck: interrupted while proving itself, begun 6m ago", true},
-		"recovery has failed": {roll(contract.Cut, "reverting", 2, time.Minute), p, 0, Rolling,
-			"stuck: interrupted while going back, begun 1m ago", true},
-		"recovery is at work": {roll("reverting", "", 2, time.Minute), p, 0, Rolling,
-			"rolling: going back, begun 1m ago", false},
-		"held": {status{Running: "1", Held: true}, p, 0, Held, "held: the owner of this box has stopped updates", false},
-		"held, and ready": {status{Running: "1", Held: true, Result: res(outcome.Deferred, "held: x")}, p, 0, Held,
-			"held: the owner of this box has stopped updates, and 2 is ready", false},
-		"behind": {status{Running: "1"}, &old, 0, Behind, "behind", true},
-		"ahead": {status{Running: "3", Channel: "stable", Result: ahead}, p, 0, Ahead,
-			"ahead: it has seen a newer promote than the store shows", true},
-		"refused":     {status{Running: "1", Result: res(outcome.Refused, "mutated: x")}, p, 0, Refused, "mutated: x", true},
-		"rolled back": {status{Running: "1", Result: res(outcome.RolledBack, "gate: x")}, p, 0, RolledBack, "gate: x", true},
-		"rollback failed": {status{Running: "1", Result: res(outcome.RollbackFailed, "gate: x")}, p, 0, RollbackFailed,
-			"gate: x", true},
-		"silent":           {status{Running: "2"}, p, time.Hour, Silent, "silent: no heartbeat for 1h", true},
-		"is to be removed": {status{Running: "1", Gone: true}, nil, 0, Waiting, "leaving", false},
-		"is needed": {status{Running: "1", Gone: true, Pending: "leaving: web needs it"}, nil, 0, Waiting,
-			"leaving: web needs it", false},
-		"is to be removed, and held": {status{Running: "1", Gone: true, Held: true}, nil, 0, Held,
-			"held: the box's owner has stopped updates, so it is not removed", false},
-		"no pointer": {status{}, nil, 0, Waiting, "no-pointer: nothing is promoted on this channel", false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if c.status.Channel == "" {
-				c.status.Channel = "stable"
-			}
-			got, reason := state(c.status, c.p, c.age, now)
-			if got != c.want || reason != c.reason || (Row{State: got, Reason: reason}).StandsOut() != c.wants {
-				t.Errorf("%s (%s)", got, reason)
-			}
-		})
-	}
-}
-
-// A box that waits needs somebody after a while, unless it waits for its window.
-func TestLate(t *testing.T) {
-	now := time.Unix(10_000_000, 0)
-	p := &contract.Pointer{Component: "edge", Channel: "stable", PromotedAt: contract.At(now.Add(-24 * time.Hour)),
-		Payload: contract.PointerPayload{Schema: contract.One, Current: release("2")}}
-	p.Payload.Current.Artifacts["linux-amd64"] = contract.Artifact{}
-	for reason, late := range map[string]bool{"needs: x": true, "window: it waits for Sunday 02:00 CET": false} {
-		t.Run(reason, func(t *testing.T) {
-			b := beat{Heartbeat: contract.Heartbeat{At: contract.At(now), Platform: "linux-amd64", Speaks: contract.Spoken}}
-			r := row(b, "edge", contract.ComponentStatus{Channel: "stable", Running: "1", Result: &contract.Result{
-				Tuple: p.Tuple(), Outcome: outcome.Deferred, Reason: reason}}, p, now)
-			if r.State != Waiting || r.Reason != reason || r.StandsOut() != late {
-				t.Errorf("%+v", r)
-			}
-		})
-	}
-}
-
-// What the operator is told to do is what helps now.
-func TestAdvice(t *testing.T) {
-	for name, c := range map[string]struct {
-		row      Row
-		code, do string
-	}{
-		"a build that failed": {Row{State: RolledBack, Reason: "gate: x"}, "gate",
-			"read its last log lines in the reason, and release a new version"},
-		"a build that starts slowly": {Row{State: RolledBack, Reason: "gate: not within 20s: probe tcp"}, "gate",
-			"find out what it waits for while it starts. If it only needs longer, release it with a longer gate.pass_within " +
-				"in its manifest"},
-		"a build that crashes": {Row{State: RolledBack, Reason: "gate: not within 20s: x; last lines of a.service: y"},
-			"gate", "read its last log lines in the reason, and release a new version"},
-		"neither build runs": {Row{State: RollbackFailed, Reason: "gate: x"}, "rollback-failed",
-			"look at the service on the box"},
-		"an old build that failed": {Row{State: RolledBack, Reason: "gate: x", Target: "1", pointer: &contract.Pointer{
-			Component: "edge", Channel: "stable",
-			Payload: contract.PointerPayload{Audit: []contract.Audit{{Action: rollbackAction, From: "2"}}}}}, "gate",
-			`read its last log lines in the reason. If 1 can't read newer data, and its manifest has "data": run ` +
-				"'sluice rollback edge -channel stable -with-data'"},
-		"the operator can't read": {Row{State: Unreadable, Reason: unreadable(store.ErrDenied)}, "store",
-			"look again. If this lasts, check your own connection to the store, and your credentials"},
-		"the operator sees an old pointer": {Row{State: Unreadable, Reason: "replay: x"}, "replay",
-			"what the reason says. If this lasts, find out who restored an old state of the store"},
-		"a unit is not armed": {Row{State: Current, Reason: "arm: x"}, "arm", "look at that unit on the box"},
-		"a service does not stop": {Row{State: Rolling, Reason: "slow: converging", WaitsFor: []string{"a.service"}},
-			"slow", "if this lasts, run 'systemctl status a.service' on the box. If a service does not stop, end it with " +
-				"'systemctl kill -s KILL a.service'"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if got := c.row.Why().Do; got != c.do || c.row.Code() != c.code {
-				t.Errorf("%s: %s", c.row.Code(), got)
-			}
-		})
-	}
-}
-
-// The store's clock says whether a box is silent, and whether the box's own is wrong.
-func TestClocks(t *testing.T) {
-	now := time.Unix(10_000_000, 0)
-	p := &contract.Pointer{Component: "edge", Channel: "stable", PromotedAt: contract.At(now.Add(-time.Minute)),
-		Payload: contract.PointerPayload{Schema: contract.One, Current: release("2")}}
-	const month = 30 * 24 * time.Hour
-	for name, c := range map[string]struct {
-		written, at time.Duration // before now; written -1: the store does not tell
-		age         time.Duration
-		state       State
-		reason      string
-		wants       bool
-	}{
-		"right": {time.Minute, time.Minute, time.Minute, Current, "", false},
-		"ahead": {time.Minute, -month, time.Minute, Current,
-			"clock: its clock is 30d ahead", true},
-		"behind": {time.Minute, month, time.Minute, Current,
-			"clock: its clock is 30d behind", true},
-		"ahead, and silent": {time.Hour, -month, time.Hour, Silent, "silent: no heartbeat for 1h", true},
-		"ahead, in a store without one": {-1, -month, 0, Current,
-			"clock: its clock is 30d ahead", true},
-		"right, in a store without one": {-1, time.Minute, time.Minute, Current, "", false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			b := beat{Heartbeat: contract.Heartbeat{At: contract.At(now.Add(-c.at)), Platform: "linux-amd64",
-				Speaks: contract.Spoken}}
-			if c.written >= 0 {
-				b.written = now.Add(-c.written)
-			}
-			r := row(b, "edge", contract.ComponentStatus{Channel: "stable", Running: "2"}, p, now)
-			if r.State != c.state || r.Reason != c.reason || r.AgeS != int64(c.age/time.Second) || r.StandsOut() != c.wants {
-				t.Errorf("%+v", r)
-			}
-		})
-	}
-}
-
-// A box that does not work with its new values runs the release all the same, and is named.
-func TestOldValuesAreNamed(t *testing.T) {
-	now := time.Now()
-	p := &contract.Pointer{Component: "edge", Channel: "stable", PromotedAt: contract.At(now),
-		Payload: contract.PointerPayload{Schema: contract.One, Current: contract.Release{Version: "2"}}}
-	b := beat{Heartbeat: contract.Heartbeat{At: contract.At(now), Platform: "linux-amd64", Speaks: contract.Spoken}}
-	const old = "values: it keeps its old values: gate: x"
-	for name, c := range map[string]struct {
-		outcome outcome.Outcome
-		reason  string
-		running string
-		state   State
-		want    string
-	}{
-		"all is well otherwise": {outcome.Applied, "", "2", Current, old},
-		"with a remark":         {outcome.Applied, "off: y", "2", Current, old + "; off: y"},
-		"of the build before":   {outcome.RolledBack, "soak: y", "1", RolledBack, "soak: y; " + old},
-	} {
-		t.Run(name, func(t *testing.T) {
-			r := row(b, "edge", contract.ComponentStatus{Channel: "stable", Running: c.running, Result: &contract.Result{
-				Tuple: p.Tuple(), Outcome: c.outcome, Reason: c.reason, Unfit: &contract.Result{Reason: "gate: x"}}}, p, now)
-			if r.State != c.state || r.Reason != c.want || !r.StandsOut() {
-				t.Errorf("%+v", r)
-			}
-		})
-	}
-}
-
-// Every word that a reason may begin with, and every state, is explained.
-func TestEverythingIsExplained(t *testing.T) {
-	src, err := os.ReadFile("../outcome/outcome.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range regexp.MustCompile(`Word += "([^"]+)"`).FindAllStringSubmatch(string(src), -1) {
-		if e := (Row{Reason: m[1] + ": x"}).Why(); e.Means == "" || e.Do == "" {
-			t.Errorf("%s is not explained", m[1])
-		}
-	}
+// Every state is explained.
+func TestEveryStateIsExplained(t *testing.T) {
 	for _, s := range []State{Current, Waiting, Rolling, Held, Behind, Ahead, Refused, RolledBack, RollbackFailed, Silent,
 		Unreadable} {
 		if e := (Row{State: s}).Why(); e.Means == "" || e.Do == "" {
@@ -939,7 +700,7 @@ func TestABoxSpeaksForItself(t *testing.T) {
 	}
 	report(t, o, contract.Heartbeat{Label: "box-1", Speaks: contract.Spoken, Twin: "another",
 		Components: map[contract.Component]contract.ComponentStatus{"edge": {Channel: "stable", Running: "1"}}})
-	if rows, err := o.Status(ctx); err != nil || rows[0].State != Cloned || !rows[0].StandsOut() {
+	if rows, err := o.Status(ctx); err != nil || rows[0].State != Cloned || !rows[0].NeedsPerson() {
 		t.Errorf("a clone: %+v, %v", rows, err)
 	}
 }
@@ -1017,83 +778,6 @@ func TestFollowSeveral(t *testing.T) {
 	}
 }
 
-// Only what speaks against a release halts it. As long as a box tries again, somebody waits for it.
-func TestWhatCountsAsAFailure(t *testing.T) {
-	p := contract.Pointer{Component: "edge", Channel: "stable", PromotedAt: contract.At(time.Now()),
-		Payload: contract.PointerPayload{Schema: contract.One, Current: release("2")}}
-	for _, c := range []struct {
-		reason               string
-		attempt              int
-		left, failed, proven int
-	}{
-		{"gate: x", 1, 0, 1, 1},
-		{"soak: x", 1, 0, 1, 1},
-		{"interrupted: x", 1, 1, 0, 0},
-		{"interrupted: x", outcome.MaxAttempts, 0, 1, 0},
-		{"store: x", 1, 1, 0, 0},
-		{"store: x", outcome.MaxAttempts, 0, 1, 0},
-		{"no-space: x", 2, 1, 0, 0},
-		{"dependency: x", 9, 1, 0, 0},
-	} {
-		t.Run(fmt.Sprint(c.reason, c.attempt), func(t *testing.T) {
-			b := beat{Heartbeat: contract.Heartbeat{Label: "box-1", Speaks: contract.Spoken, Platform: "linux-amd64",
-				At: contract.At(time.Now())}}
-			b.accepted.At = contract.At(time.Unix(1, 0))
-			r := row(b, "edge", contract.ComponentStatus{Channel: "stable", Running: "1", Result: &contract.Result{
-				Tuple: p.Tuple(), Outcome: outcome.RolledBack, Reason: c.reason, Attempt: c.attempt}}, &p, time.Now())
-			if n := tallyOf([]Row{r}, p, nil); n.Left != c.left || n.Failed != c.failed || n.Proven != c.proven {
-				t.Errorf("%+v", n)
-			}
-		})
-	}
-}
-
-// A new setup has not come to a box before the components have it that roll because of it.
-func TestTallyOfASetup(t *testing.T) {
-	at := func(s int64) contract.Time { return contract.At(time.Unix(s, 0)) }
-	p := contract.Pointer{Component: "box", Channel: "stable", PromotedAt: at(10)}
-	p.Payload.Current.Version = "s"
-	kept := func(o outcome.Outcome, reason string, when int64) *contract.Result {
-		return &contract.Result{Outcome: o, Reason: reason, At: at(when)}
-	}
-	failed := Tally{Failed: 1, Proven: 1}
-	for name, c := range map[string]struct {
-		hello Row
-		want  Tally
-	}{
-		"has its new values":     {Row{State: Current}, Tally{Done: 1}},
-		"has not tried them":     {Row{State: Waiting, Reason: CodeValues}, Tally{Left: 1}},
-		"restarts":               {Row{State: Rolling}, Tally{Left: 1}},
-		"fails with them":        {Row{State: Current, unfit: kept(outcome.RolledBack, "gate: x", 12)}, failed},
-		"does not take them":     {Row{State: Current, unfit: kept(outcome.Deferred, "values: x", 12)}, failed},
-		"lacked one before":      {Row{State: Current, unfit: kept(outcome.Deferred, "needs: x", 9)}, Tally{Left: 1}},
-		"waits for its window":   {Row{State: Current, unfit: kept(outcome.Deferred, "window: x", 12)}, Tally{Left: 1}},
-		"is held":                {Row{State: Held}, Tally{Held: 1}},
-		"is new, and failed":     {Row{State: RolledBack}, failed},
-		"is promoted nowhere":    {Row{State: Waiting, Reason: CodeNoPointer + ": x"}, Tally{Done: 1}},
-		"is none of those":       {Row{State: RolledBack, Component: "other"}, Tally{Done: 1}},
-		"runs on another box":    {Row{State: RolledBack, Label: "b"}, Tally{Done: 1}},
-		"had failed before":      {Row{State: RolledBack, Running: "1"}, Tally{Done: 1}},
-		"failed, and tries them": {Row{State: RolledBack, Running: "1", untried: true}, Tally{Left: 1}},
-		"failed, and is held":    {Row{State: RolledBack, Running: "1", untried: true, held: true}, Tally{Held: 1}},
-		"failed, and keeps them": {Row{State: RolledBack, Running: "1", unfit: kept(outcome.RolledBack, "gate: x", 12)},
-			failed},
-		"is on its way out":      {Row{State: Waiting, Reason: CodeLeaving}, Tally{Left: 1}},
-		"was down before, still": {Row{State: Down, Running: "1", Target: "1"}, Tally{Done: 1}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c.hello.Component, c.hello.Label = cmp.Or(c.hello.Component, "hello"), cmp.Or(c.hello.Label, "a")
-			box := Row{Label: "a", Component: "box", Channel: "stable", State: Current, Running: "s",
-				endings: []contract.Ended{{At: at(11)}}}
-			got := tallyOf([]Row{box, c.hello}, p, Rolls(contract.Setup{"": {"hello": "stable"}},
-				contract.Setup{"": {"hello": "stable", "hello.PORT": "1"}}))
-			if got.Rows = nil; !reflect.DeepEqual(got, c.want) {
-				t.Errorf("%+v", got)
-			}
-		})
-	}
-}
-
 // A box follows what is promoted for it, even before it has said so.
 func TestFollowersOfANewComponent(t *testing.T) {
 	ctx, o := context.Background(), open(t, nil)
@@ -1117,17 +801,10 @@ func TestFollowersOfANewComponent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan := Plan{Component: "edge", declares: contract.Manifest{Component: "edge", Version: "1",
-		Values: map[string]contract.Value{"PW": {Secret: true}}}}
 	p := o.Propose(ctx, edge, release("1"), contract.One, rows)
 	// box-3 has the setup, and its owner wants no edge.
 	if got := slices.Collect(p.Boxes()); len(got) != 1 || got[0].Label != "box-1" {
 		t.Errorf("it reaches %+v", got)
-	}
-	lacking, err := o.Lacking(ctx, plan, p.Boxes())
-	const text = "edge 1 needs a value for PW: run 'sluice set edge.PW -secret'"
-	if err != nil || len(lacking) != 1 || len(lacking[text]) != 1 {
-		t.Errorf("%v, %v", lacking, err)
 	}
 }
 

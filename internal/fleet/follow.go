@@ -12,6 +12,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/decide"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
@@ -75,7 +76,8 @@ func (s Shown) Had(v contract.Version) bool {
 type Tally struct {
 	Rows   []Row // of the channel
 	Done   int   // run the new build
-	Failed int   // refused it, or put the old build back
+	Failed int   // refused it, put the old build back, or run it and are down
+	Down   int   // of those that failed: they run it
 	Proven int   // of those that failed by the release: accepted before it, so that nobody made them up for it
 	Held   int   // wait until their owners allow updates again
 	Left   int   // have not finished, and may
@@ -101,14 +103,6 @@ func (t Tally) String() string {
 	return text
 }
 
-// underway are what a box waits for that takes a promote as it should.
-var underway = []string{CodeUnseen, CodeSpread, CodeBundle, CodeAsked}
-
-// Stopped reports whether a box waits for something else than its turn.
-func (r Row) Stopped() bool {
-	return r.again || r.State == Waiting && !slices.Contains(underway, r.Code())
-}
-
 // usualRoll is about how long a box needs from when it begins: to download, install, and pass the soak.
 const usualRoll = time.Duration(contract.DefaultSoak) + 15*time.Second
 
@@ -118,25 +112,28 @@ func (r Row) Begins(p contract.Pointer) time.Time {
 		p.PromotedAt))
 }
 
-// InOrder returns the rows as a person who waits wants them: what needs him first, and then by when they begin.
+// InOrder returns the rows as a person who waits wants them: what is blocked first, and then by when they begin.
 func (t Tally) InOrder(p contract.Pointer) []Row {
 	rows := slices.Clone(t.Rows)
 	slices.SortStableFunc(rows, func(a, b Row) int {
 		switch {
-		case a.Stopped() == b.Stopped():
+		case a.Blocked() == b.Blocked():
 			return a.Begins(p).Compare(b.Begins(p))
-		case a.Stopped():
+		case a.Blocked():
 			return -1
 		}
 		return 1
 	})
-	return ByMatter(rows)
+	return ByHealth(rows)
 }
 
-// Remaining returns about how long the boxes will still need; 0 if nobody can tell.
+// Remaining returns about how long the boxes that are not blocked will still need; 0 if nobody can tell.
 func (t Tally) Remaining(p contract.Pointer, now time.Time) time.Duration {
 	var last time.Time
 	for _, r := range t.Rows {
+		if r.Blocked() { // a window may open tomorrow, and a secret may never be set
+			continue
+		}
 		if at := r.Begins(p); (r.State == Rolling || r.State == Waiting) && at.After(last) {
 			last = at
 		}
@@ -147,108 +144,31 @@ func (t Tally) Remaining(p contract.Pointer, now time.Time) time.Duration {
 // followEvery is how often Follow reads the heartbeats.
 const followEvery = 2 * time.Second
 
-// An end is how far a component of a box has come with what was promoted.
-type end int
-
-// The ends; the worst is last.
-const (
-	done    end = iota // it has it
-	waits              // its owner has stopped updates, and decides when that ends
-	left               // it has not finished, and may
-	refuses            // it refused it, or put the old build back
-)
-
-// end returns how far a row has come with a version.
-func (r Row) end(current string) end {
-	switch r.State {
-	case Current, Changed:
-		return done
-	case Down, Looping, Drifted: // since then
-		if r.Running == current {
-			return done
-		}
-	case RolledBack, RollbackFailed, Refused:
-		if !r.again {
-			return refuses
-		}
-	case Held:
-		return waits
-	}
-	return left
-}
-
-// setUp returns how far a component has come with a new setup that its box knows since a time, by the clock of
-// the box. If only its values change, a release that fails is no matter: what runs in its place has them, too.
-func (r Row) setUp(since contract.Time, values bool) end {
-	e := r.end(r.Target)
-	if values && e == refuses && r.Running != "" {
-		switch {
-		case r.untried && r.held:
-			return waits
-		case r.untried:
-			return left
-		}
-		e = done
-	}
-	if e != done || r.unfit == nil {
-		if r.State == Waiting && r.Code() == CodeNoPointer {
-			return done // there is nothing to wait for
-		}
-		return e
-	}
-	switch word := r.unfit.Word(); {
-	case word == outcome.Held:
-		return waits
-	case r.unfit.Outcome == outcome.Deferred && (r.unfit.At.Before(since.Time) || word != outcome.Values &&
-		word != outcome.Needs): // that was about the values before, or it is tried again
-		return left
-	}
-	return refuses
-}
-
-// tallyOf counts how far the boxes of a channel have come with its current promote. rows are those of all
-// boxes. If that is a new setup, a box has come as far as the last of the components that roll because of it: its
-// row stands for the box.
-func tallyOf(rows []Row, p contract.Pointer, rolls Parts) (n Tally) {
-	rolling := map[string][]Row{} // by box
-	for _, r := range rows {
-		if _, rolls := rolls[contract.Component(r.Component)]; rolls {
-			rolling[r.Label] = append(rolling[r.Label], r)
+// tallyOf counts how far the boxes of a channel have come with its current promote: see verdicts.
+func tallyOf(rows []Row, p contract.Pointer, changes Parts) (n Tally) {
+	for i := range rows {
+		if rows[i].Component == "" {
+			n.Lost++
 		}
 	}
 	n.Rows = roomFor(rows, p.Target())
-	for _, r := range rows {
-		if r.Component == "" {
-			n.Lost++
-		}
-		if !r.of(p.Target()) {
-			continue
-		}
-		worst := r.end(string(p.Payload.Current.Version))
-		if worst == done {
-			var since contract.Time
-			if len(r.endings) > 0 {
-				since = r.endings[0].At
-			}
-			for _, other := range rolling[r.Label] {
-				if e := other.setUp(since, rolls[contract.Component(other.Component)] == ItsValues); e > worst {
-					worst, r = e, other
-				}
-			}
-		}
+	for r, verdict := range verdicts(rows, p, changes) {
 		n.Rows = append(n.Rows, r)
-		switch worst {
-		case done:
+		switch verdict.Progress {
+		case Done:
 			n.Done++
-		case waits:
+		case Postponed:
 			n.Held++
-		case left:
+		case Unfinished:
 			n.Left++
-		case refuses:
+		case Failed:
 			n.Failed++
-			if !r.New && !r.blameless && r.accepted.Before(p.PromotedAt.Time) {
-				n.Proven++
+			if r.down() {
+				n.Down++
 			}
+		}
+		if verdict.Blames && !r.New && r.accepted.Before(p.PromotedAt.Time) {
+			n.Proven++
 		}
 	}
 	return n
@@ -261,12 +181,16 @@ type Followed struct {
 	Tally Tally // the newest
 	Over  bool  // all boxes have finished, too many have failed, or Err says why nobody can tell
 	Err   error
+
+	counted bool // the boxes were, at least once
 }
+
+// ErrSuperseded says that a promote is not the current one any more.
+var ErrSuperseded = errors.New("can't tell how this one ended")
 
 // Follow waits until every box has finished the promotes. One is over earlier if haltAfter accepted boxes
 // have failed (0: no limit), or if there is another promote. It calls tell after each look, and stops when
-// ctx ends. If the store can't be reached for a while, it waits; if it never could be read, that is an
-// error.
+// ctx ends. If the store is away for a while, it waits; if it never could be read, that is an error.
 func (o *Operator) Follow(ctx context.Context, all []*Followed, haltAfter int, tell func()) {
 	tick := time.NewTicker(followEvery)
 	defer tick.Stop()
@@ -301,17 +225,22 @@ func (o *Operator) look(ctx context.Context, f *Followed, rows []Row, unread err
 	current, err := o.Look(ctx, f.Target())
 	switch err = cmp.Or(err, unread); {
 	case err == nil && !current.PromotedAt.Equal(f.PromotedAt.Time):
-		f.Over, f.Err = true, outcome.Refuse(outcome.StaleHint, "%s on %s is now %s, by another promote: can't tell how "+
-			"this one ended", f.Component, f.Channel, current.Payload.Current.Version)
+		f.Over, f.Err = true, fmt.Errorf("%s on %s is now %s, by another promote: %w", f.Component, f.Channel,
+			current.Payload.Current.Version, ErrSuperseded)
 	case err == nil:
 		counts := counting(rows) // a stranger would never take it
 		rows = slices.DeleteFunc(slices.Clone(rows), func(r Row) bool { return !counts(r) })
 		f.Tally, f.Err = tallyOf(rows, f.Pointer, f.Rolls), nil
+		f.counted = true
 		f.Over = f.Tally.Left == 0 || haltAfter > 0 && f.Tally.Proven >= haltAfter
-	case ctx.Err() != nil: // he has heard the last tally
-	case errors.Is(err, store.ErrTransient):
+	case ctx.Err() != nil: // the last tally stands
+	case errors.Is(err, store.ErrTransient), f.counted && mayPass(err):
 		o.Tell(fmt.Sprintf("%s, trying again", err))
 	default:
 		f.Over, f.Err = true, err
 	}
 }
+
+// mayPass reports whether a store that could be read may get over an error. A folder that is not mounted is missing or
+// empty, credentials are renewed, and a replica catches up. Only a pointer that somebody has forged stays as it is.
+func mayPass(err error) bool { return !refused(err) || outcome.CodeOf(err) == reason.Replay }

@@ -21,7 +21,7 @@ import (
 func (o *Operator) From(ctx context.Context, from contract.Channel, t contract.Target, minAge *time.Duration) (_ Plan,
 	wait string, _ error) {
 	if t.Component == layout.Box {
-		return Plan{}, "", outcome.Usage("-from is for releases: to change what boxes run, use 'sluice set'")
+		return Plan{}, "", outcome.Guide("-from is for releases: to change what boxes run, use 'sluice set'")
 	}
 	if from == t.Channel {
 		return Plan{}, "", outcome.Usage("-from %s: the release would go to that channel, too. Give another one with "+
@@ -57,7 +57,8 @@ func (o *Operator) From(ctx context.Context, from contract.Channel, t contract.T
 		if err != nil {
 			return p, "", fmt.Errorf("%s %s for %s: %w", t.Component, r.Version, platform, err)
 		}
-		p.Manifest, p.Restarts, p.declares = p.Manifest.Max(m.Schema), restarts(m), m
+		p.Manifest = p.Manifest.Max(m.Schema)
+		p.declares = m
 	}
 	return p, "", nil
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"sluice/internal/contract"
-	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
@@ -20,24 +20,14 @@ type Change struct {
 	Action    string             `json:"action"` // promote or rollback
 	From      string             `json:"from"`   // "" for the first release
 	To        string             `json:"to"`
-	By        string             `json:"by"` // the name that he gave himself, as user@host
+	By        string             `json:"by"` // the name that the signer gave, as user@host
 	At        contract.Time      `json:"at"`
 	Took      int                `json:"took"`   // boxes that run it since then, or did
-	Failed    int                `json:"failed"` // boxes that refused it, or put the old build back
+	Failed    int                `json:"failed"` // boxes that refused it, put the old build back, or were down with it
 	Why       string             `json:"why"`    // what most of those say, "" if there are none
 	// Downloaded is what a box has downloaded for it, in bytes: the median of those that tell, so that one captured
 	// box can't drive it up.
 	Downloaded int64 `json:"downloaded"`
-}
-
-// took reports whether a box has run what was promoted.
-func took(e contract.Ended) bool {
-	return slices.Contains([]outcome.Outcome{outcome.Applied, outcome.Noted, outcome.Removed}, e.Outcome)
-}
-
-// failed reports whether a box has given up what was promoted.
-func failed(e contract.Ended) bool {
-	return slices.Contains([]outcome.Outcome{outcome.Refused, outcome.RolledBack, outcome.RollbackFailed}, e.Outcome)
 }
 
 // History returns what was promoted, the newest last: of one component or of all (""), on one channel or on
@@ -64,49 +54,68 @@ func (o *Operator) History(ctx context.Context, c contract.Component, ch contrac
 	slices.SortStableFunc(out, func(a, b Change) int {
 		return cmp.Or(a.At.Compare(b.At.Time), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Channel, b.Channel))
 	})
-	tally(out, beats)
+	tally(out, o.rows(ctx, beats), all)
 	if i := slices.IndexFunc(beats, func(b beat) bool { return errors.Is(b.err, store.ErrTransient) }); i >= 0 {
 		errs = append(errs, fmt.Errorf("not all boxes are counted: %w", beats[i].err))
 	}
 	return out, errors.Join(append(errs, err)...)
 }
 
-// tally counts how changes ended on the boxes.
-func tally(changes []Change, beats []beat) {
+// tally counts how changes ended on the boxes. current are the pointers: of their promotes the verdict knows more than
+// how they ended.
+func tally(changes []Change, rows []Row, current []Shown) {
 	type promote struct {
 		contract.Target
 		version, at string
+	}
+	type onBox struct {
+		change int
+		label  string
 	}
 	index, why, sizes := map[promote]int{}, map[int]map[string]int{}, map[int][]int64{}
 	for i, c := range changes {
 		index[promote{contract.Target{Component: c.Component, Channel: c.Channel}, c.To, c.At.String()}] = i
 	}
-	for _, b := range beats {
-		told := map[int]bool{} // a captured box counts once, whatever it says
-		for name, s := range b.Components {
-			if s.Result == nil || b.err != nil {
+	find := func(c contract.Component, t contract.Tuple) (int, bool) {
+		i, known := index[promote{contract.Target{Component: c, Channel: t.Channel}, string(t.Version),
+			t.PromotedAt.String()}]
+		return i, known
+	}
+	failedSince := map[onBox]reason.Text{}
+	for _, p := range current {
+		if i, known := find(p.Component, p.Tuple()); known {
+			for r, verdict := range verdicts(rows, p.Pointer, Parts{}) {
+				if verdict.Progress == Failed {
+					failedSince[onBox{i, r.Label}] = r.Reason
+				}
+			}
+		}
+	}
+	for _, r := range rows {
+		var told []int // a captured box counts once, whatever it says
+		for nth, e := range r.endings {
+			i, known := find(contract.Component(r.Component), e.Tuple)
+			if !known || slices.Contains(told, i) {
 				continue
 			}
-			for _, e := range s.Result.Endings() {
-				i, known := index[promote{contract.Target{Component: name, Channel: e.Channel}, string(e.Version),
-					e.PromotedAt.String()}]
-				if !known || told[i] {
-					continue
+			told = append(told, i)
+			if e.Downloaded > 0 {
+				sizes[i] = append(sizes[i], e.Downloaded)
+			}
+			later, failsNow := failedSince[onBox{i, r.Label}]
+			if failsNow && took(e) {
+				e.Reason = later
+			}
+			switch {
+			case nth == 0 && r.retries: // it has not ended yet
+			case failed(e) || failsNow:
+				changes[i].Failed++
+				if why[i] == nil {
+					why[i] = map[string]int{}
 				}
-				told[i] = true
-				if e.Downloaded > 0 {
-					sizes[i] = append(sizes[i], e.Downloaded)
-				}
-				switch {
-				case took(e):
-					changes[i].Took++
-				case failed(e):
-					changes[i].Failed++
-					if why[i] == nil {
-						why[i] = map[string]int{}
-					}
-					why[i][e.Reason]++
-				}
+				why[i][string(e.Reason)]++
+			case took(e):
+				changes[i].Took++
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/test/signed"
 )
 
@@ -27,7 +28,8 @@ func ends(t *testing.T, o *Operator, label contract.Label, c contract.Component,
 }
 
 func ended(p contract.Pointer, how outcome.Outcome, why string) contract.Ended {
-	return contract.Ended{Tuple: p.Tuple(), Outcome: how, Reason: why, At: contract.At(p.PromotedAt.Add(time.Minute))}
+	return contract.Ended{Tuple: p.Tuple(), Outcome: how, Reason: reason.Text(why),
+		At: contract.At(p.PromotedAt.Add(time.Minute))}
 }
 
 // must promotes a version of edge.

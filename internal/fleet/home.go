@@ -21,13 +21,13 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
-	"sluice/internal/record"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
 
 // unlocked writes an operator's files. He may run two commands at once, and most files have no lock.
-var unlocked = &durable.Disk{Shared: true}
+var unlocked = &durable.Disk{Shared: true, FollowLinks: true}
 
 // A Home is what an operator's machine knows of one deployment, whatever the store says:
 // whose signatures count, and what was promoted last. Whoever can write to the store could
@@ -70,11 +70,21 @@ func HomeOf(name string) (string, error) {
 	if name == AllDeployments {
 		return "", outcome.Usage("-deployment all stands for all that this machine knows, and this is for one: name it")
 	}
-	dir, err := os.UserConfigDir()
-	if err != nil {
+	dir, ok := configFolder()
+	if !ok {
 		return "", outcome.Config("no folder for what this machine knows of deployments: set HOME or XDG_CONFIG_HOME")
 	}
 	return filepath.Join(dir, "sluice", name), nil
+}
+
+// configFolder returns $XDG_CONFIG_HOME or ~/.config, on every system. On macOS, os.UserConfigDir would ignore the
+// variable and choose "Application Support", whose space breaks the commands that are printed for copying.
+func configFolder() (dir string, ok bool) {
+	if dir := os.Getenv("XDG_CONFIG_HOME"); dir != "" {
+		return dir, filepath.IsAbs(dir)
+	}
+	home, err := os.UserHomeDir()
+	return filepath.Join(home, ".config"), err == nil
 }
 
 // Names returns the names of all deployments that this machine holds, also of those whose folder it can't read: so
@@ -371,7 +381,7 @@ func (h *Home) accepted() (trust.Set, []byte, error) {
 	if err != nil || h.Dir == "" {
 		return set, data, err
 	}
-	newest, err := record.NewestTrust(h.path("trust"))
+	newest, err := durable.HighestNumber(h.path("trust"))
 	if err != nil || newest <= set.Number {
 		return set, data, err
 	}
@@ -430,9 +440,9 @@ func (h *Home) Trust(ctx context.Context, s store.Store) (trust.Set, error) {
 // compare returns an error if the store does not have the trust document that counts here.
 func (h *Home) compare(ctx context.Context, s store.Store, set trust.Set, own []byte) error {
 	back := h.copyBack(set.Number)
-	lies := func(w outcome.Word, format string, args ...any) error {
+	lies := func(w reason.Code, format string, args ...any) error {
 		if other := elsewhere(ctx, s, set); other != "" {
-			return outcome.Refuse(outcome.WrongDeployment, "%s says that it is of deployment %s, not of %s. Nothing was "+
+			return outcome.Refuse(reason.WrongDeployment, "%s says that it is of deployment %s, not of %s. Nothing was "+
 				"signed. Check -store and SLUICE_STORE. If the store is right, SOMEBODY ELSE WRITES TO YOUR STORE: find out who",
 				s, other, set.Document.Deployment)
 		}
@@ -443,7 +453,7 @@ func (h *Home) compare(ctx context.Context, s store.Store, set trust.Set, own []
 		if keys, err := s.List(ctx, contract.TrustPrefix); err != nil || len(keys) == 0 {
 			return errors.Join(err, &outcome.ConfigError{Err: fmt.Errorf("%s %w", s, ErrNoDeployment)})
 		}
-		return lies(outcome.Replay,
+		return lies(reason.Replay,
 			"%s does not have trust document %d, which counts here: SOMEBODY ELSE WRITES TO YOUR STORE, or has put an old "+
 				"copy of it back. Nothing was signed. Find out who may write to the store. %s", s, set.Number, back)
 	}
@@ -455,7 +465,7 @@ func (h *Home) compare(ctx context.Context, s store.Store, set trust.Set, own []
 	if err == nil && merr == nil && bytes.Equal(e.Payload, mine.Payload) { // the signatures may differ
 		return nil
 	}
-	return lies(outcome.BadSignature, "trust document %d of %s is not the one that counts here. Is it the "+
+	return lies(reason.BadSignature, "trust document %d of %s is not the one that counts here. Is it the "+
 		"store of another deployment? If not, SOMEBODY ELSE WRITES TO YOUR STORE. Nothing was signed, and boxes refuse what "+
 		"he signs. Change who may write there. %s", set.Number, s, back)
 }
@@ -497,7 +507,7 @@ func (h *Home) gap(ctx context.Context, s store.Store, set trust.Set, keys []str
 	}
 	for n := 1; n < last; n++ {
 		if n > set.Number && !genuine(ctx, s, set, last) {
-			return outcome.Refuse(outcome.BadSignature,
+			return outcome.Refuse(reason.BadSignature,
 				"%s of %s is not from anybody who counts: SOMEBODY ELSE WRITES TO YOUR "+
 					"STORE. Change who may write there, then remove it", contract.TrustKey(last), s)
 		}
@@ -584,6 +594,33 @@ func (h *Home) see(ctx context.Context, set trust.Set, p trust.Pointer) error {
 	return unlocked.WriteFile(h.seenFile(p.Component), contract.EncodeRecord(*counting), 0o600)
 }
 
+func (h *Home) versionsFile(t contract.Target, platform contract.Platform) string {
+	return h.path("seen", string(t.Component), string(t.Channel), string(platform))
+}
+
+// readVersions returns what a file of versions has; nothing if there is none.
+func readVersions(path string) (contract.Versions, error) {
+	known := contract.Versions{Schema: contract.One}
+	data, err := durable.ReadFile(path, contract.MaxRecord)
+	if err == nil {
+		err = contract.Spoken.DecodeRecord(data, &known)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return known, fmt.Errorf("%q: %w", path, err)
+	}
+	return known, nil
+}
+
+// signedManifest returns the digest of the manifest with which this machine has seen a version promoted.
+func (h *Home) signedManifest(t contract.Target, platform contract.Platform, v contract.Version) (contract.Digest,
+	bool) {
+	if h.Dir == "" {
+		return "", false
+	}
+	known, _ := readVersions(h.versionsFile(t, platform)) // know tells of a damaged one
+	return known.Versions.Find(v)
+}
+
 // know compares the releases of a pointer with what this machine knows of their versions on that channel: a
 // version never changes. Whoever signs other bytes under a known version has a stolen key. It
 // returns the versions that are new here, and remembers them if it is told to.
@@ -599,14 +636,10 @@ func (h *Home) know(p contract.Pointer, remember bool) (fresh []contract.Version
 		}
 	}
 	for platform := range platforms {
-		path := h.path("seen", string(p.Component), string(p.Channel), string(platform))
-		known := contract.Versions{Schema: contract.One}
-		data, err := durable.ReadFile(path, contract.MaxRecord)
-		if err == nil {
-			err = contract.Spoken.DecodeRecord(data, &known)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%q: %w", path, err)
+		path := h.versionsFile(p.Target(), platform)
+		known, err := readVersions(path)
+		if err != nil {
+			return nil, err
 		}
 		changed := false // its length tells nothing: a full log loses its oldest entry
 		for _, r := range releases {
@@ -614,7 +647,7 @@ func (h *Home) know(p contract.Pointer, remember bool) (fresh []contract.Version
 			digest, before := known.Versions.Find(r.Version)
 			switch {
 			case there && before && digest != a.ManifestSHA256:
-				return nil, outcome.Refuse(outcome.Mutated,
+				return nil, outcome.Refuse(reason.Mutated,
 					"%s for %s is signed with other bytes than before (manifest %s, now %s). "+
 						"A version never changes: give what you have built anew another one. If nobody has, somebody has a key that "+
 						"counts: see 'A key is stolen' in the guide", r.Version, platform, digest, a.ManifestSHA256)

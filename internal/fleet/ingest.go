@@ -15,6 +15,7 @@ import (
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
@@ -23,7 +24,6 @@ type Plan struct {
 	Component contract.Component
 	Release   contract.Release
 	Manifest  contract.Step // the newest version of a manifest among the bundles
-	Restarts  []string      // units that it restarts
 	files     map[contract.Platform]string
 	declares  contract.Manifest // of one of the bundles: they hardly differ
 }
@@ -35,16 +35,16 @@ func Read(files []string, now time.Time) (Plan, error) {
 	for _, file := range files {
 		info, err := bundle.InspectFile(file)
 		if st, serr := os.Stat(file); serr == nil && st.IsDir() {
-			return p, outcome.Usage("%q is a folder: make a bundle of it first, with 'sluice bundle %[1]s'", file)
+			return p, outcome.Guide("%q is a folder: make a bundle of it first, with 'sluice bundle %[1]s'", file)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
 			return p, explain(file, "'sluice bundle DIR' makes a bundle", err)
 		}
 		if errors.Is(err, zstd.ErrMagicMismatch) {
-			return p, outcome.Usage("%q is no bundle: 'sluice bundle DIR' makes one", file)
+			return p, outcome.Guide("%q is no bundle: 'sluice bundle DIR' makes one", file)
 		}
 		if err != nil {
-			return p, outcome.Refuse(outcome.BadBundle, "%w", err)
+			return p, outcome.Refuse(reason.BadBundle, "%w", err)
 		}
 		m := info.Manifest
 		if p.Component == "" {
@@ -58,7 +58,8 @@ func Read(files []string, now time.Time) (Plan, error) {
 			return p, outcome.Usage("%q and %q are both for platform %s", other, file, m.Platform)
 		}
 		p.files[m.Platform] = file
-		p.Manifest, p.Restarts, p.declares = p.Manifest.Max(m.Schema), restarts(m), m
+		p.Manifest = p.Manifest.Max(m.Schema)
+		p.declares = m
 		p.Release.Artifacts[m.Platform] = contract.Artifact{Key: contract.BootstrapKey(m.Component, m.Version,
 			assetName(m.Component, m.Version, m.Platform)),
 			Size: info.Size, SHA256: info.SHA256, TarSize: info.TarSize, ManifestSHA256: info.ManifestSHA256}
@@ -137,7 +138,7 @@ func present(ctx context.Context, s store.Store, a contract.Artifact) (bool, err
 	}
 	defer body.Close()
 	if body.Size != a.Size { // whoever writes to the store could keep us reading for ever
-		return false, outcome.Refuse(outcome.Mutated,
+		return false, outcome.Refuse(reason.Mutated,
 			"%q is already in the store with another size (%d there, %d here): a version "+
 				"never changes, release a new one", filepath.Dir(a.Key), body.Size, a.Size)
 	}
@@ -146,7 +147,7 @@ func present(ctx context.Context, s store.Store, a contract.Artifact) (bool, err
 		return false, fmt.Errorf("comparing %q of %s: %w", a.Key, s, err)
 	}
 	if size != a.Size || digest != a.SHA256 {
-		return false, outcome.Refuse(outcome.Mutated,
+		return false, outcome.Refuse(reason.Mutated,
 			"%q is already in the store with other bytes (%s there, %s here): a version never changes, release a new one",
 			filepath.Dir(a.Key), digest, a.SHA256)
 	}

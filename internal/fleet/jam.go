@@ -9,6 +9,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // A move is what boxes run of a component, and what they are to run.
@@ -32,7 +33,7 @@ func jam(a, b move) error {
 	if !needs || now.Has(b.next) {
 		return nil
 	}
-	return outcome.Refuse(outcome.Needs, "boxes run %[1]s %[2]s, which needs %[4]s %[5]s, and %[1]s %[3]s needs "+
+	return outcome.Refuse(reason.Needs, "boxes run %[1]s %[2]s, which needs %[4]s %[5]s, and %[1]s %[3]s needs "+
 		"%[4]s %[6]s: neither of the two could be updated first. Make a release of %[1]s that runs with both, and says so: "+
 		`"needs": {"%[4]s": ["%[7]s", "%[8]s"]}`, a.name, a.runs, a.next, b.name, now, after, b.runs, b.next)
 }
@@ -112,7 +113,7 @@ func (o *Operator) mutual(ctx context.Context, p Plan, ch contract.Channel,
 			other.declares = o.released(ctx, &shown.Pointer, shown.Payload.Current.Version)
 		}
 		if _, back := other.declares.Needs[p.Component]; back {
-			return outcome.Refuse(outcome.Needs, "%s %s needs %s, and %[3]s needs %[1]s: a new box could install neither. Let "+
+			return outcome.Refuse(reason.Needs, "%s %s needs %s, and %[3]s needs %[1]s: a new box could install neither. Let "+
 				"only one of them need the other", p.Component, p.Release.Version, name)
 		}
 	}

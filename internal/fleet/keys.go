@@ -15,6 +15,7 @@ import (
 	"aead.dev/minisign"
 
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/trust"
 )
 
@@ -206,7 +207,7 @@ func ReadVendorKey(path string) (VendorKey, error) {
 // signature: of the message itself, and of its BLAKE2b hash, which minisign makes now.
 func (k VendorKey) Verify(message, signature []byte) error {
 	if !minisign.Verify(k.public, message, signature) {
-		return outcome.Refuse(outcome.BadSignature, "the vendor's key %016X has not signed this", k.public.ID())
+		return outcome.Refuse(reason.BadSignature, "the vendor's key %016X has not signed this", k.public.ID())
 	}
 	return nil
 }

@@ -22,8 +22,8 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/test/bucket"
 	"sluice/test/signed"
@@ -43,6 +43,8 @@ func watch(t *testing.T, accepted ...contract.Label) *watched {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "any")
 	w := &watched{T: t, Bucket: &bucket.Bucket{}, home: t.TempDir()}
 	t.Cleanup(program.Later.Wait) // it writes there
+	// Or else the first conditional write makes it, and waits a second.
+	w.Put("control/conditional-write-probe", []byte("x"), time.Now())
 	server := httptest.NewServer(w.Bucket)
 	t.Cleanup(server.Close)
 	w.url = "s3://fleet?region=us-east-1&endpoint=" + server.URL
@@ -116,7 +118,7 @@ func (w *watched) sees(o *Operator, reads int, want ...string) {
 	}
 	var got []string
 	for _, r := range rows {
-		got = append(got, r.Label+" "+cmp.Or(r.Running, r.Code()))
+		got = append(got, r.Label+" "+cmp.Or(r.Running, string(r.Code())))
 	}
 	if n := w.Asked()[contract.StatusPrefix]; n != reads || !slices.Equal(got, want) {
 		w.Errorf("%d heartbeats were read, want %d; %q, want %q", n, reads, got, want)
@@ -406,9 +408,9 @@ func TestLooksChangeNothing(t *testing.T) {
 			t.Fatal(rows, err)
 		}
 		if first == "" {
-			first = rows[0].Code() + rows[0].Reason
+			first = fmt.Sprint(rows[0].Code(), rows[0].Reason)
 		}
-		if now := rows[0].Code() + rows[0].Reason; now != first {
+		if now := fmt.Sprint(rows[0].Code(), rows[0].Reason); now != first {
 			t.Errorf("%s, and then %s", first, now)
 		}
 	}
@@ -455,7 +457,7 @@ func TestARefusedEnrolmentIsNotRemembered(t *testing.T) {
 	w.Put(key, signed.Report(w.open().Home.Deployment.Enrolment, contract.Heartbeat{Label: "new",
 		Deployment: contract.NewDeploymentID(), At: begun})[key], begun.Time)
 	for _, reads := range []int{2, 1} { // what does not count is judged each time
-		w.sees(w.open(), reads, "a 1.0", "new "+string(outcome.WrongDeployment))
+		w.sees(w.open(), reads, "a 1.0", "new "+string(reason.WrongDeployment))
 	}
 }
 

@@ -10,41 +10,15 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/screen"
 )
 
-// A Matter says how much a row matters to an operator. The least is first.
-type Matter int
-
-// What rows matter for.
-const (
-	Needy  Matter = iota // a person has to do something
-	Moving               // it rolls
-	Coming               // it is to roll
-	Apart                // the box's owner has stopped updates
-	Well                 // it runs what is promoted
-)
-
-// Matter returns for what a row matters.
-func (r Row) Matter() Matter {
-	switch {
-	case r.StandsOut():
-		return Needy
-	case r.State == Rolling:
-		return Moving
-	case r.State == Waiting:
-		return Coming
-	case r.State == Held:
-		return Apart
-	}
-	return Well
-}
-
-// ByMatter sorts rows: first those that need a person.
-func ByMatter(rows []Row) []Row {
-	var places [Well + 1][]int
+// ByHealth sorts rows: first those that need a person.
+func ByHealth(rows []Row) []Row {
+	var places [Healthy + 1][]int
 	for i := range rows {
-		m := rows[i].Matter()
+		m := rows[i].Verdict().Health
 		places[m] = append(places[m], i)
 	}
 	sorted := make([]Row, 0, len(rows))
@@ -54,11 +28,11 @@ func ByMatter(rows []Row) []Row {
 	return sorted
 }
 
-// Find returns the rows that all words are about: a component, a channel, a version, a state, the code of a reason, or
-// a part of a box's name.
+// Find returns the rows that all words are about: a component, a channel, a version, a state, the code of a reason, a
+// platform, or a part of a box's name.
 func Find(rows []Row, words []string) ([]Row, error) {
 	about := func(r Row) []string {
-		return []string{r.Label, r.Fleet, r.Component, r.Channel, r.Running, string(r.State), r.Code()}
+		return []string{r.Label, r.Fleet, r.Component, r.Channel, r.Running, string(r.State), string(r.Code()), r.Platform}
 	}
 	rest := rows
 	for _, word := range words {
@@ -100,8 +74,9 @@ func ByBox(rows []Row) []Row {
 // Troubles puts rows together for which a person likely has to do the same. The most are first.
 func Troubles(rows []Row) [][]Row {
 	type trouble struct {
-		component, channel, running, target, code string
-		state                                     State
+		component, channel, running, target string
+		code                                reason.Code
+		state                               State
 	}
 	found, at := [][]Row{}, map[trouble]int{}
 	for _, r := range rows {
@@ -120,15 +95,15 @@ func Troubles(rows []Row) [][]Row {
 // Counts says how many boxes there are, each counted once: for the row of it that matters most.
 type Counts struct {
 	Boxes int
-	Of    [Well + 1]int
+	Of    [Healthy + 1]int
 }
 
 // Count counts boxes.
 func Count(rows []Row) Counts {
-	boxes := map[string]Matter{}
+	boxes := map[string]Health{}
 	for _, r := range rows {
-		if m, known := boxes[r.Label]; !known || r.Matter() < m {
-			boxes[r.Label] = r.Matter()
+		if m, known := boxes[r.Label]; !known || r.Verdict().Health < m {
+			boxes[r.Label] = r.Verdict().Health
 		}
 	}
 	c := Counts{Boxes: len(boxes)}
@@ -139,29 +114,29 @@ func Count(rows []Row) Counts {
 }
 
 // Worst returns what matters most of all boxes.
-func (c Counts) Worst() Matter {
+func (c Counts) Worst() Health {
 	for m, n := range c.Of {
 		if n > 0 {
-			return Matter(m)
+			return Health(m)
 		}
 	}
-	return Well
+	return Healthy
 }
 
 func comma(n int) string { return humanize.Comma(int64(n)) }
 
 // String is one line: "1,204 of 1,210 current, 4 rolling, 2 need you".
 func (c Counts) String() string {
-	said := []string{fmt.Sprintf("%s of %s current", comma(c.Of[Well]), comma(c.Boxes))}
+	said := []string{fmt.Sprintf("%s of %s current", comma(c.Of[Healthy]), comma(c.Boxes))}
 	for _, m := range []struct {
-		of   Matter
+		of   Health
 		name string
-	}{{Moving, "rolling"}, {Coming, "waiting"}, {Apart, "held"}, {Needy, "need you"}} {
+	}{{Updating, "rolling"}, {Pending, "waiting"}, {OnHold, "held"}, {NeedsPerson, "need you"}} {
 		if n := c.Of[m.of]; n > 0 {
 			said = append(said, comma(n)+" "+m.name)
 		}
 	}
-	if c.Of[Needy] == 1 {
+	if c.Of[NeedsPerson] == 1 {
 		said[len(said)-1] = "1 needs you"
 	}
 	return strings.Join(said, ", ")
@@ -169,16 +144,24 @@ func (c Counts) String() string {
 
 // Note is what a person reads below a row: the reason, without a code that only repeats the state.
 func (r Row) Note() string {
-	code, text, _ := strings.Cut(r.Reason, ": ")
+	reasons := r.Reason.List()
 	switch {
 	case r.State == Silent && r.At != "": // Seen says the same
 		return ""
-	case r.Reason == "" && r.Matter() == Needy, text == "" && r.known():
-		return strings.TrimPrefix(r.Code()+": "+r.Why().Means, string(r.State)+": ")
-	case code == string(r.State) || code == CodeUnseen:
-		return text
+	case len(reasons) == 0 && !r.NeedsPerson():
+		return ""
+	case len(reasons) == 0:
+		reasons = reason.List{{Code: r.Code()}}
 	}
-	return r.Reason
+	first := &reasons[0]
+	redundant := first.Code == reason.Code(r.State) || first.Code == reason.Unseen && first.Detail != ""
+	if first.Detail == "" {
+		first.Detail = r.Explain(first.Code).Means
+	}
+	if redundant {
+		first.Code = ""
+	}
+	return string(reasons.Text())
 }
 
 // Seen says when the box was last heard.

@@ -29,9 +29,7 @@ type Proposal struct {
 	Without  []Row // boxes for whose platform it has nothing
 	Followed []contract.Channel
 
-	Windows  map[string][]Row // those whose updates begin only at certain times, by the SLUICE_WINDOW that is promoted
-	Removes  []Removal
-	Restarts []string // units
+	Effects  Effects // see Foresee
 	Spread   time.Duration
 	Changes  []string         // of component box: what boxes will have otherwise
 	Rolls    Parts            // going back with component box
@@ -83,32 +81,12 @@ func (o *Operator) propose(ctx context.Context, shown Shown, to contract.Release
 		}
 	}
 	p.Spread = Spread(len(p.Reaches))
-	if p.Component != layout.Box { // which no window stops
-		setups := map[contract.Channel]contract.Setup{}
-		p.Windows = Windows(p.Reaches, func(r Row) contract.Setup {
-			if _, known := setups[r.follows]; !known && r.follows.Valid() {
-				setups[r.follows], _, _, _ = o.Setup(ctx, r.follows) // only what is said depends on it
-			}
-			return setups[r.follows]
-		})
-	}
 	return p
 }
 
-// Windows returns the boxes whose updates begin only at certain times, by what is promoted for them. That a box's
-// owner has chosen others, nobody but he knows.
-func Windows(boxes []Row, of func(Row) contract.Setup) map[string][]Row {
-	out := map[string][]Row{}
-	for _, r := range boxes {
-		if w := of(r).For(contract.Label(r.Label)).Settings()["SLUICE_WINDOW"]; w != "" {
-			out[w] = append(out[w], r)
-		}
-	}
-	return out
-}
-
-// ProposeBack is Propose for a release of the history. Going back never waits.
-func (o *Operator) ProposeBack(ctx context.Context, shown Shown, r Return, rows []Row) (Proposal, error) {
+// ProposeBack is Propose and Foresee for a release of the history. Going back has no spread. For brief, see
+// Forecast.
+func (o *Operator) ProposeBack(ctx context.Context, shown Shown, r Return, rows []Row, brief bool) (Proposal, error) {
 	i, err := o.Earlier(ctx, shown.Pointer, r)
 	if err != nil {
 		return Proposal{}, err
@@ -117,19 +95,21 @@ func (o *Operator) ProposeBack(ctx context.Context, shown Shown, r Return, rows 
 	if i >= 0 {
 		release = shown.Payload.History[i]
 	}
+	forecast := Forecast{Plan: Plan{Component: shown.Component, Release: release}, Urgent: r.Urgent, Brief: brief}
 	if shown.Component != layout.Box {
-		m, err := o.manifest(ctx, release)
-		if err != nil {
-			o.Tell(fmt.Sprintf("warning: can't tell what restarts with %s %s: %s", shown.Component, r.To, err))
-		}
-		owns := m.Data.Kept || o.released(ctx, &shown.Pointer, shown.Payload.Current.Version).Data.Kept
+		owns := o.released(ctx, &shown.Pointer, release.Version).Data.Kept ||
+			o.released(ctx, &shown.Pointer, shown.Payload.Current.Version).Data.Kept
 		r.WithData = r.WithData && owns
 		shown.Payload.WithData = r.leaves(shown.Payload, i)
 		p := o.propose(ctx, shown, release, contract.One, rows)
-		if p.Spread, p.Restarts = 0, restarts(m); owns {
+		p.Spread = 0
+		if owns {
 			p.Data = dataLeft(p.Boxes(), r.To, o.Now())
 			p.Data.Returns = r.WithData
 		}
+		p.Warnings = failedBefore(p)
+		forecast.WithData = shown.Payload.WithData
+		o.Foresee(ctx, &p, forecast, rows)
 		return p, nil
 	}
 	p := o.Propose(ctx, shown, release, contract.One, rows)
@@ -139,10 +119,15 @@ func (o *Operator) ProposeBack(ctx context.Context, shown Shown, r Return, rows 
 		return p, err
 	}
 	after, _, err := o.SetupOf(ctx, release)
-	p.Changes, p.Restarts = Differences(before, after), o.Revalued(ctx, before, after)
-	p.Removes = o.Removals(ctx, p.Channel, before, after, rows)
-	p.Rolls, p.Warnings = Rolls(before, after), o.Retries(ctx, p.Channel, before, after, rows)
-	return p, err
+	if err != nil {
+		return p, err
+	}
+	p.Changes = Differences(before, after)
+	p.Rolls = Rolls(before, after)
+	p.Warnings = append(failedBefore(p), o.Retries(ctx, p.Channel, before, after, rows)...)
+	forecast.Setup = after
+	o.Foresee(ctx, &p, forecast, rows)
+	return p, nil
 }
 
 // How boxes are spread if nobody says otherwise.
@@ -177,6 +162,14 @@ func (p Proposal) Boxes() iter.Seq[Row] {
 			}
 		}
 	}
+}
+
+// AllOf reports whether some boxes, sorted by their labels, include all that a promote reaches.
+func (p Proposal) AllOf(boxes []contract.Label) bool {
+	return !slices.ContainsFunc(p.Reaches, func(r Row) bool {
+		_, there := slices.BinarySearch(boxes, contract.Label(r.Label))
+		return !there
+	})
 }
 
 // CanHalt returns an error if fewer boxes are accepted than must fail.
@@ -218,52 +211,6 @@ func (o *Operator) followed(ctx context.Context, c contract.Component, rows []Ro
 	return slices.Sorted(maps.Keys(found))
 }
 
-// Lacking returns the boxes that can't take a release until they have other values, by what is missing.
-func (o *Operator) Lacking(ctx context.Context, plan Plan, followers iter.Seq[Row]) (map[string][]Row, error) {
-	if len(plan.declares.Values) == 0 {
-		return nil, nil
-	}
-	setups := map[contract.Channel]contract.Setup{}
-	lacking := map[string][]Row{}
-	for r := range followers {
-		kind := r.follows
-		if !kind.Valid() {
-			continue
-		}
-		if _, known := setups[kind]; !known {
-			setup, _, _, err := o.Setup(ctx, kind)
-			if err != nil {
-				return nil, err
-			}
-			setups[kind] = setup
-		}
-		values := setups[kind].For(contract.Label(r.Label)).Values(plan.Component)
-		if _, _, err := plan.declares.Environment(values); err != nil {
-			_, text, _ := strings.Cut(err.Error(), ": ") // without its word
-			lacking[text] = append(lacking[text], r)
-		}
-	}
-	return lacking, nil
-}
-
-// restarts returns the units that a release restarts.
-func restarts(m contract.Manifest) []string {
-	var units []string
-	for _, r := range m.Units.Restart {
-		units = append(units, r.Unit)
-	}
-	return units
-}
-
-// Restarts returns the units that a release of the store restarts. Only what is said of it depends on that.
-func (o *Operator) Restarts(ctx context.Context, c contract.Component, r contract.Release) []string {
-	m, err := o.manifest(ctx, r)
-	if err != nil {
-		o.Tell(fmt.Sprintf("warning: can't tell what restarts with %s %s: %s", c, r.Version, err))
-	}
-	return restarts(m)
-}
-
 // manifest reads the manifest of a release for one of its platforms: they hardly differ.
 func (o *Operator) manifest(ctx context.Context, r contract.Release) (contract.Manifest, error) {
 	if len(r.Artifacts) == 0 {
@@ -278,27 +225,6 @@ func (o *Operator) manifest(ctx context.Context, r contract.Release) (contract.M
 	return bundle.Manifest(body, a.ManifestSHA256)
 }
 
-// Revalued returns the units that restart because a setup changes values that they read.
-func (o *Operator) Revalued(ctx context.Context, before, after contract.Setup) []string {
-	units := map[string]bool{}
-	for label := range after {
-		was, is := before.For(label), after.For(label)
-		for c, ch := range is.Components() {
-			if maps.Equal(was.Values(c), is.Values(c)) {
-				continue
-			}
-			shown, err := o.Look(ctx, contract.Target{Component: c, Channel: ch})
-			if err != nil || shown.PromotedAt.IsZero() { // no box gets it
-				continue
-			}
-			for _, unit := range o.Restarts(ctx, c, shown.Payload.Current) {
-				units[unit] = true
-			}
-		}
-	}
-	return slices.Sorted(maps.Keys(units))
-}
-
 // Parts are the components that boxes install, remove, or restart because of a new setup, and what of each changes.
 type Parts map[contract.Component]Part
 
@@ -307,7 +233,8 @@ type Part int
 
 // The parts. If both change, it is the channel that counts.
 const (
-	ItsValues Part = iota + 1
+	ItsValues  Part = iota + 1
+	SameValues      // which somebody asks for again, and so wants to hear of also if they have failed before
 	ItsChannel
 )
 
@@ -327,6 +254,22 @@ func Rolls(before, after contract.Setup) Parts {
 		}
 	}
 	return rolls
+}
+
+// PartsOf returns what the lines of a `sluice set` are about that changes nothing.
+func PartsOf(lines []string) Parts {
+	parts := Parts{}
+	for _, line := range lines {
+		key, _, _ := strings.Cut(line, "=")
+		name, _, valued := strings.Cut(key, ".")
+		switch c := contract.Component(name); {
+		case contract.IsComponent(key):
+			parts[c] = ItsChannel
+		case valued:
+			parts[c] = max(parts[c], SameValues)
+		}
+	}
+	return parts
 }
 
 // Retries returns a line for each release that has failed on boxes, and that they try again because a setup of a
@@ -353,48 +296,27 @@ func (o *Operator) Retries(ctx context.Context, ch contract.Channel, before, aft
 	}
 	for t, rows := range failed {
 		out = append(out, fmt.Sprintf("%s %s has failed on %s, and is tried again there with the new values. To "+
-			"prevent that, go back first: 'sluice rollback %[1]s -channel %s'", t.Component, rows[0].Target, some(boxes(rows)),
-			t.Channel))
+			"prevent that, go back first: 'sluice rollback %[1]s -channel %[4]s'", t.Component, rows[0].Target,
+			some(boxes(rows)), t.Channel))
 	}
 	slices.Sort(out)
 	return out
 }
 
-// A Removal is a component that boxes lose by a new setup.
-type Removal struct {
-	Component contract.Component
-	Boxes     []Row
-	Stops     []string // units
-}
-
-// Removals returns what boxes lose by a new setup of a channel of component box. rows are those of all boxes.
-func (o *Operator) Removals(ctx context.Context, ch contract.Channel, before, after contract.Setup,
-	rows []Row) []Removal {
-	var out []Removal
-	for _, c := range slices.Sorted(maps.Keys(Rolls(before, after))) {
-		lost := Removal{Component: c}
-		stops, asked := map[string]bool{}, map[contract.Channel]bool{}
-		for _, r := range rows {
-			label := contract.Label(r.Label)
-			was := before.For(label).Components()[c]
-			if r.Component != string(c) || r.follows != ch || !was.Valid() ||
-				after.For(label).Components()[c].Valid() {
-				continue
-			}
-			lost.Boxes = append(lost.Boxes, r)
-			if asked[was] {
-				continue
-			}
-			asked[was] = true
-			if shown, err := o.Look(ctx, contract.Target{Component: c, Channel: was}); err == nil && !shown.PromotedAt.IsZero() {
-				for _, unit := range o.Restarts(ctx, c, shown.Payload.Current) {
-					stops[unit] = true
-				}
-			}
+// Refuses returns the error with which the promote of a plan would end, as far as that can be told without writing.
+func (o *Operator) Refuses(ctx context.Context, shown Shown, plan Plan) error {
+	for platform := range plan.files {
+		artifact := plan.Release.Artifacts[platform]
+		same, err := present(ctx, o.Store, artifact)
+		if err == nil && !same {
+			err = unchanged(ctx, o.Store, artifact)
 		}
-		if lost.Stops = slices.Sorted(maps.Keys(stops)); len(lost.Boxes) > 0 {
-			out = append(out, lost)
+		if err != nil {
+			return err
 		}
 	}
-	return out
+	next := shown.Pointer
+	next.Payload.Current = plan.Release
+	next.Payload.WithData = nil
+	return o.readable(ctx, shown.Pointer, next, plan.Manifest)
 }

@@ -10,6 +10,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
@@ -109,7 +110,7 @@ func (p *Publication) ahead(ctx context.Context) error {
 	rows, err := before.Status(ctx)
 	for _, r := range rows {
 		if r.State == Ahead && !r.New {
-			return outcome.Refuse(outcome.Replay,
+			return outcome.Refuse(reason.Replay,
 				"box %s has seen a newer promote of %s on %s than %s shows: somebody has put an old "+
 					"pointer back. Put the newest back, or promote again, before you publish. If the box lies, run 'sluice forget "+
 					"%[1]s'",
@@ -236,14 +237,14 @@ func (p *Publication) counted(t contract.Target, e contract.Envelope) (contract.
 	last := p.before.Counting(t.Component, seen).Channels[t.Channel].PromotedAt
 	switch {
 	case p.before.Delegated(t, contract.Vouched{KeyIDs: by}): // or a thief's word would become the operator's
-		return core, outcome.Refuse(outcome.BadSignature, "it was promoted with a key that is only for it, and that the "+
+		return core, outcome.Refuse(reason.BadSignature, "it was promoted with a key that is only for it, and that the "+
 			"document removes: promote again, with -replace")
 	case core.Component != t.Component || core.Channel != t.Channel:
-		return core, outcome.Refuse(outcome.WrongChannel, "it was signed for %s on %s", core.Component, core.Channel)
+		return core, outcome.Refuse(reason.WrongChannel, "it was signed for %s on %s", core.Component, core.Channel)
 	case core.Deployment != p.before.Document.Deployment:
-		return core, outcome.Refuse(outcome.WrongDeployment, "it was signed for deployment %s", core.Deployment)
+		return core, outcome.Refuse(reason.WrongDeployment, "it was signed for deployment %s", core.Deployment)
 	case core.PromotedAt.Before(last.Time):
-		return core, outcome.Refuse(outcome.Replay, "it is from %s, and there was a newer promote at %s", core.PromotedAt,
+		return core, outcome.Refuse(reason.Replay, "it is from %s, and there was a newer promote at %s", core.PromotedAt,
 			last)
 	}
 	return core, nil

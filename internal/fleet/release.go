@@ -25,6 +25,8 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
+	"sluice/internal/proxy"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
@@ -81,14 +83,14 @@ func OpenReleases(base, vendorKey string) (*Releases, error) {
 	// Each URL has its own folder, because two vendors may use the same tags.
 	return &Releases{Base: base, Vendor: key, Cache: filepath.Join(cache, "sluice", "releases",
 		string(contract.Sum([]byte(base)))), Progress: func(string, int64, int64) {},
-		client: &http.Client{Transport: store.Patient{RoundTripper: transport}}}, nil
+		client: &http.Client{Transport: store.Patient{RoundTripper: proxy.FromEnvironment().Transport(transport)}}}, nil
 }
 
 // version returns the version that a vendor's tag stands for. A tag may begin with a v.
 func version(tag string) (contract.Version, error) {
 	v, err := contract.Parse[contract.Version](strings.TrimPrefix(tag, "v"))
 	if err != nil {
-		return v, outcome.Refuse(outcome.BadBundle, "%q can't be the tag of a release: %w", tag, err)
+		return v, outcome.Refuse(reason.BadBundle, "%q can't be the tag of a release: %w", tag, err)
 	}
 	return v, nil
 }
@@ -134,7 +136,7 @@ func (r *Releases) Sums(ctx context.Context, tag string) (Sums, error) {
 		}
 		sig, err := r.get(ctx, tag+"/"+sumsFile+sigSuffix, maxSig)
 		if store.IsNotExist(err) {
-			return Sums{}, outcome.Refuse(outcome.BadSignature,
+			return Sums{}, outcome.Refuse(reason.BadSignature,
 				"release %s has no %s%s, so nobody can check it: ask its vendor", tag, sumsFile, sigSuffix)
 		}
 		if err != nil {
@@ -146,11 +148,11 @@ func (r *Releases) Sums(ctx context.Context, tag string) (Sums, error) {
 		}
 		digests, err := parseSums(data)
 		if err != nil {
-			return Sums{}, outcome.Refuse(outcome.BadBundle, "%s of release %s: %w", sumsFile, tag, err)
+			return Sums{}, outcome.Refuse(reason.BadBundle, "%s of release %s: %w", sumsFile, tag, err)
 		}
 		return Sums{tag, v, digests}, nil
 	}
-	return Sums{}, outcome.Refuse(outcome.NoArtifact, "%s has no release %s", r.Base, tag)
+	return Sums{}, outcome.Refuse(reason.NoArtifact, "%s has no release %s", r.Base, tag)
 }
 
 var sumsLine = regexp.MustCompile(`^([0-9a-f]{64}) [ *]([A-Za-z0-9][A-Za-z0-9._-]{0,254})$`)
@@ -213,7 +215,7 @@ func (r *Releases) Ingest(ctx context.Context, s Sums, c contract.Component, pla
 	}
 	for _, p := range platforms { // before anything is downloaded
 		if _, there := s.digests[assetName(c, s.Version, p)]; !there {
-			return Plan{}, outcome.Refuse(outcome.NoArtifact, "release %s has no %s: ask its vendor, or promote only other "+
+			return Plan{}, outcome.Refuse(reason.NoArtifact, "release %s has no %s: ask its vendor, or promote only other "+
 				"platforms with -platform", s.Tag, assetName(c, s.Version, p))
 		}
 	}
@@ -230,17 +232,17 @@ func (r *Releases) Ingest(ctx context.Context, s Sums, c contract.Component, pla
 		return plan, err
 	}
 	if plan.Component != c || plan.Release.Version != s.Version {
-		return plan, outcome.Refuse(outcome.BadBundle, "the bundles of %s %s contain %s %s: ask the vendor", c,
+		return plan, outcome.Refuse(reason.BadBundle, "the bundles of %s %s contain %s %s: ask the vendor", c,
 			s.Version, plan.Component, plan.Release.Version)
 	}
 	for _, p := range platforms {
 		name := assetName(c, s.Version, p)
 		a, there := plan.Release.Artifacts[p]
 		if !there {
-			return plan, outcome.Refuse(outcome.BadBundle, "%s is not for platform %s: ask the vendor", name, p)
+			return plan, outcome.Refuse(reason.BadBundle, "%s is not for platform %s: ask the vendor", name, p)
 		}
 		if a.SHA256 != s.digests[name] {
-			return plan, outcome.Refuse(outcome.DigestMismatch, "%s has changed on this machine since it was checked", name)
+			return plan, outcome.Refuse(reason.DigestMismatch, "%s has changed on this machine since it was checked", name)
 		}
 	}
 	plan.Release.Source = "release:" + s.Tag
@@ -260,7 +262,7 @@ func (r *Releases) own(ctx context.Context, tag string) error {
 	cancel() // don't wait for another run
 	lock, err := durable.Acquire(now, filepath.Join(r.Cache, tag+".lock"))
 	if err != nil {
-		return outcome.Defer(outcome.IO, "another run is downloading release %s: %w", tag, err)
+		return outcome.Defer(reason.IO, "another run is downloading release %s: %w", tag, err)
 	}
 	r.lock = lock
 	return nil
@@ -291,7 +293,7 @@ func (r *Releases) download(ctx context.Context, s Sums, name string) (string, e
 		return "", err
 	}
 	if digest != s.digests[name] {
-		return "", errors.Join(outcome.Refuse(outcome.DigestMismatch,
+		return "", errors.Join(outcome.Refuse(reason.DigestMismatch,
 			"%s of release %s is not the file that its vendor signed (it is %s, not %s). Nothing was promoted. Try again; "+
 				"if this stays so, tell the vendor", name, s.Tag, digest, s.digests[name]),
 			os.Remove(part.Name())) // to resume it would keep the wrong bytes
@@ -317,7 +319,7 @@ func (r *Releases) receive(ctx context.Context, rel, name string, part *os.File)
 	}
 	a, err := r.ask(ctx, rel, have)
 	if store.IsNotExist(err) {
-		return outcome.Refuse(outcome.NoArtifact, "%s is signed, but %s does not have it: ask the vendor", name, r.Base)
+		return outcome.Refuse(reason.NoArtifact, "%s is signed, but %s does not have it: ask the vendor", name, r.Base)
 	}
 	if err != nil {
 		return err
@@ -336,17 +338,17 @@ func (r *Releases) receive(ctx context.Context, rel, name string, part *os.File)
 	}
 	total := have + a.ContentLength
 	if a.ContentLength < 0 {
-		return outcome.Defer(outcome.Store, "%s does not send the length of %s", r.Base, name)
+		return outcome.Defer(reason.Store, "%s does not send the length of %s", r.Base, name)
 	}
 	if total > maxAsset {
-		return outcome.Refuse(outcome.BadBundle, "%s has %d bytes, but the limit is %d", name, total, maxAsset)
+		return outcome.Refuse(reason.BadBundle, "%s has %d bytes, but the limit is %d", name, total, maxAsset)
 	}
 	body := &meter{a.Body, have, func(done int64) { r.Progress(name, done, total) }}
 	var disk *fs.PathError
 	if _, err := io.Copy(part, body); errors.As(err, &disk) {
 		return err
 	} else if err != nil {
-		return outcome.Defer(outcome.Store, "%s stopped after %d of %d bytes: %w. Run this again to continue", name, body.n,
+		return outcome.Defer(reason.Store, "%s stopped after %d of %d bytes: %w. Run this again to continue", name, body.n,
 			total, err)
 	}
 	return part.Sync()
@@ -363,10 +365,10 @@ func (r *Releases) get(ctx context.Context, rel string, limit int64) ([]byte, er
 	defer a.Body.Close()
 	data, err := io.ReadAll(io.LimitReader(a.Body, limit+1))
 	if err != nil {
-		return nil, outcome.Defer(outcome.Store, "reading %s/%s: %w", r.Base, rel, err)
+		return nil, outcome.Defer(reason.Store, "reading %s/%s: %w", r.Base, rel, err)
 	}
 	if int64(len(data)) > limit {
-		return nil, outcome.Refuse(outcome.BadBundle, "%s/%s is over %d bytes", r.Base, rel, limit)
+		return nil, outcome.Refuse(reason.BadBundle, "%s/%s is over %d bytes", r.Base, rel, limit)
 	}
 	return data, nil
 }
@@ -381,7 +383,7 @@ func (r *Releases) ask(ctx context.Context, rel string, offset int64) (*http.Res
 	}
 	a, err := r.client.Do(req)
 	if err != nil {
-		return nil, outcome.Defer(outcome.Store, "%w", err)
+		return nil, outcome.Defer(reason.Store, "%w", err)
 	}
 	switch {
 	case a.StatusCode == http.StatusOK, offset > 0 &&
@@ -390,7 +392,7 @@ func (r *Releases) ask(ctx context.Context, rel string, offset int64) (*http.Res
 	case a.StatusCode == http.StatusNotFound:
 		err = &fs.PathError{Op: "reading", Path: r.Base + "/" + rel, Err: fs.ErrNotExist}
 	case a.StatusCode >= 500, a.StatusCode == http.StatusTooManyRequests:
-		err = outcome.Defer(outcome.Store, "%s/%s: %s", r.Base, rel, a.Status)
+		err = outcome.Defer(reason.Store, "%s/%s: %s", r.Base, rel, a.Status)
 	default:
 		err = fmt.Errorf("%s/%s: %s", r.Base, rel, a.Status)
 	}

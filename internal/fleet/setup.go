@@ -133,7 +133,7 @@ func EditSetup(s contract.Setup, label contract.Label, lines []string) (contract
 			}
 		}
 		if _, there := section[key]; value == "" && !there {
-			return nil, outcome.Usage("%q: there is no such line to take away. See 'sluice set'", line)
+			return nil, outcome.Guide("%q: there is no such line to take away. See 'sluice set'", line)
 		}
 		if section[key] = value; value == "" || value == all[key] {
 			delete(section, key)
@@ -315,32 +315,6 @@ func Differences(before, after contract.Setup) []string {
 				line = string(l) + ": " + line
 			}
 			out = append(out, line)
-		}
-	}
-	return out
-}
-
-// SetupChanges returns what each change of component box has changed, by its index; nothing of one whose releases the
-// pointer does not name any more.
-func (o *Operator) SetupChanges(ctx context.Context, changes []Change) map[int][]string {
-	out, setups := map[int][]string{}, map[contract.Target]map[string]contract.Setup{}
-	for i, c := range changes {
-		t := contract.Target{Component: c.Component, Channel: c.Channel}
-		if c.Component != layout.Box {
-			continue
-		}
-		if setups[t] == nil {
-			setups[t] = map[string]contract.Setup{"": {}}
-			shown, _ := o.Look(ctx, t) // History has told what is wrong with it
-			for _, r := range append([]contract.Release{shown.Payload.Current}, shown.Payload.History...) {
-				if s, _, err := o.SetupOf(ctx, r); err == nil {
-					setups[t][string(r.Version)] = s
-				}
-			}
-		}
-		before, after := setups[t][c.From], setups[t][c.To]
-		if before != nil && after != nil {
-			out[i] = Differences(before, after)
 		}
 	}
 	return out

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -79,6 +80,28 @@ func TestSetupChanges(t *testing.T) {
 	changes, err := o.History(t.Context(), "box", "")
 	if got := o.SetupChanges(t.Context(), changes)[1]; err != nil || len(got) != 1 || got[0] != "hello.PORT: 1 → 2" {
 		t.Errorf("%q, %v", got, err)
+	}
+}
+
+// No pointer names a setup that was rolled back. What this machine has seen signed vouches for it, and nothing else.
+func TestChangesOfASetupThatWasRolledBack(t *testing.T) {
+	p := newPlanner(t, "shop.PORT=1")
+	p.set("", "shop.PORT=2")
+	shown, _ := p.look("box")
+	_, err := p.Rollback(t.Context(), shown, Return{})
+	p.must(err)
+	changes, err := p.History(t.Context(), "box", "")
+	p.must(err)
+	if got := fmt.Sprint(p.SetupChanges(t.Context(), changes)); !strings.HasSuffix(got,
+		" 1:[shop.PORT: 1 → 2] 2:[shop.PORT: 2 → 1]]") {
+		t.Error(got)
+	}
+
+	forged := p.pack("box", string(p.version), "", map[string]string{contract.SetupName: "shop.PORT=3\n"})
+	p.must(p.Store.Delete(t.Context(), shown.Payload.Current.Artifacts[contract.Any].Key))
+	p.must(forged.Mirror(t.Context(), p.Store, func(int64, int64) {}))
+	if got := p.SetupChanges(t.Context(), changes); len(got) != 1 {
+		t.Error(got)
 	}
 }
 

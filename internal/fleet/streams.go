@@ -29,7 +29,10 @@ type Version struct {
 
 // Moves reports whether boxes install the release, or are about to.
 func (s Stream) Moves() bool {
-	return slices.ContainsFunc(s.Tally.Rows, func(r Row) bool { return r.Matter() == Moving || r.Matter() == Coming })
+	return slices.ContainsFunc(s.Tally.Rows, func(r Row) bool {
+		health := r.Verdict().Health
+		return health == Updating || health == Pending
+	})
 }
 
 // moments is for how many moments of the past boxes are counted.

@@ -17,6 +17,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
@@ -205,7 +206,7 @@ func unchanged(ctx context.Context, s store.Store, a contract.Artifact) error {
 		return nil
 	}
 	if err == nil && !strings.HasPrefix(string(was.Data), string(a.SHA256)+" ") {
-		err = outcome.Refuse(outcome.Mutated, "%q was in the store before, with other bytes (%s says which): a version "+
+		err = outcome.Refuse(reason.Mutated, "%q was in the store before, with other bytes (%s says which): a version "+
 			"never changes, release a new one", a.Key, a.Key+digestSuffix)
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 	"sluice/test/signed"
@@ -188,7 +189,7 @@ func TestARemovedHeartbeat(t *testing.T) {
 		t.Fatal(err)
 	}
 	rows, err := o.Status(ctx)
-	if err != nil || len(rows) != 1 || rows[0].State != Silent || !rows[0].StandsOut() {
+	if err != nil || len(rows) != 1 || rows[0].State != Silent || !rows[0].NeedsPerson() {
 		t.Errorf("%+v, %v", rows, err)
 	}
 }
@@ -206,7 +207,8 @@ func TestAForgottenBoxComesBack(t *testing.T) {
 		t.Errorf("it may be accepted: %v, %v", fresh, err)
 	}
 	rows, err := o.Status(ctx)
-	if err != nil || len(rows) != 1 || rows[0].State != Unreadable || !strings.Contains(rows[0].Reason, "was forgotten") {
+	if err != nil || len(rows) != 1 || rows[0].State != Unreadable ||
+		!strings.Contains(string(rows[0].Reason), "was forgotten") {
 		t.Errorf("%+v, %v", rows, err)
 	}
 }
@@ -276,7 +278,7 @@ func TestNamesThatAreCommands(t *testing.T) {
 	var told []string
 	o.Tell = func(s string) { told = append(told, s) }
 	rows, err := o.Status(ctx)
-	if err != nil || len(rows) != 1 || rows[0].Code() != CodeBadBeat || rows[0].Fleet != "" {
+	if err != nil || len(rows) != 1 || rows[0].Code() != reason.BadHeartbeat || rows[0].Fleet != "" {
 		t.Errorf("%+v, %v", rows, err)
 	}
 	if len(told) != 1 || !strings.Contains(told[0], `"status/boxes/`+evil+`.json"`) {

@@ -33,6 +33,7 @@ const (
 	Changed                  // somebody has made something else of it
 	Looping                  // the manager starts it again and again
 	Hopeless                 // it has failed, and starting it again will not help
+	Starting                 // it is on its way up
 )
 
 // A Check is an answer, and a few words for it.
@@ -66,12 +67,16 @@ type Node struct {
 	Down  func(context.Context) error
 }
 
-// Raise brings up this node alone.
-func (n Node) Raise(ctx context.Context) error {
-	if n.Batch != nil {
-		return n.Batch.Up(ctx, []Ref{n.Ref})
+// Raise brings up one node alone, or several of one batch.
+func Raise(ctx context.Context, nodes []Node) error {
+	if nodes[0].Batch == nil {
+		return nodes[0].Up(ctx)
 	}
-	return n.Up(ctx)
+	var refs []Ref
+	for _, n := range nodes {
+		refs = append(refs, n.Ref)
+	}
+	return nodes[0].Batch.Up(ctx, refs)
 }
 
 // A Batch does many nodes in one call. Its failure is the failure of each.

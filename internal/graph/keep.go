@@ -46,8 +46,8 @@ type Keeping struct {
 	Force bool
 	// All tells also of what is up.
 	All bool
-	// Up brings up a node. If it is nil, nothing is changed.
-	Up func(context.Context, Node) error
+	// Up brings up a node, or the services of a batch. If it is nil, nothing is changed.
+	Up func(context.Context, []Node) error
 }
 
 // Keep looks at every node of a build that was applied, in order, and puts back what is
@@ -58,35 +58,62 @@ func (d *Dag) Keep(ctx context.Context, k Keeping, memory map[Ref]Memory) (next 
 	if k.Force {
 		memory = nil
 	}
-	for _, n := range d.Nodes() {
-		m := memory[n.Ref]
-		m.Ref = string(n.Ref)
-		m.Stale = m.Stale || slices.ContainsFunc(n.Reads, func(r Ref) bool { return renewed[r] })
-		seen := n.look(ctx)
-		m, now := k.next(m, seen, n.Runs)
-		waits := slices.ContainsFunc(n.Needs, func(r Ref) bool { return lost[r] })
-		if now && !waits && ctx.Err() == nil && (n.Up != nil || n.Batch != nil) {
-			due = true
-			if k.Up != nil {
-				err := k.Up(ctx, n)
+	for _, turn := range d.turns() {
+		states := map[Ref]Memory{}
+		var raise []Node
+		for _, n := range turn {
+			m := memory[n.Ref]
+			m.Ref = string(n.Ref)
+			m.Stale = m.Stale || slices.ContainsFunc(n.Reads, func(r Ref) bool { return renewed[r] })
+			m, now := k.next(m, n.look(ctx), n.Runs)
+			states[n.Ref] = m
+			waits := slices.ContainsFunc(n.Needs, func(r Ref) bool { return lost[r] })
+			if now && !waits && ctx.Err() == nil && (n.Up != nil || n.Batch != nil) {
+				raise = append(raise, n)
+			}
+		}
+		due = due || len(raise) > 0
+		if len(raise) > 0 && k.Up != nil {
+			err := k.Up(ctx, raise)
+			for _, n := range raise {
+				m := states[n.Ref]
 				if errors.Is(err, ErrNotNow) {
 					m.Text = contract.Clip(err.Error())
 				} else {
 					m = k.tried(m, err, n.look(ctx), n.Runs)
 				}
+				states[n.Ref] = m
 				// What can't be seen may have been there all the time.
 				renewed[n.Ref] = err == nil && m.State != contract.NodeUnknown
 			}
 		}
-		lost[n.Ref] = m.State == contract.NodeDown || m.State == contract.NodeLooping || m.State == contract.NodeDrifted
-		if m.State == "" && k.All {
-			m.State = contract.NodeUp
-		}
-		if m.State != "" {
-			next = append(next, m)
+		for _, n := range turn {
+			m := states[n.Ref]
+			lost[n.Ref] = m.State.Failed() || m.State == contract.NodeDrifted
+			if m.State == "" && k.All {
+				m.State = contract.NodeUp
+			}
+			if m.State != "" {
+				next = append(next, m)
+			}
 		}
 	}
 	return next, due
+}
+
+// turns returns all nodes in order, divided into what is put back in one call. Services of a batch start together,
+// since each may take seconds. Anything else comes alone, so that its failure is not that of others.
+func (d *Dag) turns() [][]Node {
+	var turns [][]Node
+	var last Node
+	for _, n := range d.Nodes() {
+		if !n.Runs || d.of[n.Ref] != d.of[last.Ref] {
+			turns = append(turns, nil)
+		}
+		turns[len(turns)-1] = append(turns[len(turns)-1], n)
+		last = n
+	}
+	return turns
 }
 
 func (n Node) look(ctx context.Context) Check {
@@ -111,6 +138,14 @@ func (k Keeping) next(m Memory, seen Check, runs bool) (Memory, bool) {
 		m.State, m.Text, due = contract.NodeLooping, seen.Text, k.Force
 	case Hopeless:
 		m.State, m.Text, due = contract.NodeDown, seen.Text, k.Force
+	case Starting:
+		// Trouble is over when it is up, and not each time that it tries.
+		if !m.State.Failed() {
+			m.State, m.Text = contract.NodeStarting, seen.Text
+		} else if m.Text == settling {
+			m.Text = seen.Text
+		}
+		due = k.Force
 	case Failed:
 		due = rested
 		switch {
@@ -156,10 +191,19 @@ func (k Keeping) tried(m Memory, err error, seen Check, runs bool) Memory {
 		m.State, m.Text = contract.NodeLooping, settling
 	case seen.There():
 		m.State, m.Text = contract.NodeUp, ""
+	case seen.Answer == Starting && m.Tries >= LoopsAfter:
+		m.State, m.Text = contract.NodeLooping, seen.Text
+	case seen.Answer == Starting:
+		m.State, m.Text = contract.NodeStarting, seen.Text
 	case seen.Answer == Changed: // it is there, with what its owner has added
 		m.State, m.Text = contract.NodeChanged, seen.Text
 	case !seen.There() && !runs: // it was made, and still can't be seen: perhaps it is made by somebody else
 		m.State, m.Text = contract.NodeUnknown, seen.Text
+	case seen.Answer == Failed || seen.Answer == Hopeless: // a service that was up before, too
+		m.State, m.Text = contract.NodeDown, seen.Text
+		if was == contract.NodeLooping {
+			m.State = was
+		}
 	}
 	m.Stale = m.Stale && err != nil
 	if m.State != was {

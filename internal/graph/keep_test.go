@@ -67,8 +67,7 @@ func (b *box) up(n Node) error {
 
 // look is one look of root's.
 func (b *box) look(force bool) {
-	k := Keeping{Now: contract.At(b.clock), Pause: pauseOf, Force: force,
-		Up: func(ctx context.Context, n Node) error { return n.Raise(ctx) }}
+	k := Keeping{Now: contract.At(b.clock), Pause: pauseOf, Force: force, Up: Raise}
 	next, _ := b.dag.Keep(context.Background(), k, b.known)
 	b.known = map[Ref]Memory{}
 	for _, m := range next {
@@ -170,8 +169,7 @@ func TestAServiceThatFails(t *testing.T) {
 	},
 		Up: func(context.Context) error { up = true; return nil }}
 	look := func() contract.NodeState {
-		k := Keeping{Now: contract.At(now), Pause: pauseOf,
-			Up: func(ctx context.Context, n Node) error { return n.Raise(ctx) }}
+		k := Keeping{Now: contract.At(now), Pause: pauseOf, Up: Raise}
 		next, _ := New([]Node{node}, nil).Keep(t.Context(), k, m)
 		clear(m)
 		for _, r := range next {
@@ -226,7 +224,7 @@ func TestMemoryIsBounded(t *testing.T) {
 				Check: func(context.Context) Check { return Check{Answer: Failed} }})
 		}
 		k := Keeping{Now: contract.At(time.Unix(int64(i), 0)), Pause: pauseOf,
-			Up: func(context.Context, Node) error { return errors.New("told to fail") }}
+			Up: func(context.Context, []Node) error { return errors.New("told to fail") }}
 		next, _ := New(nodes, nil).Keep(t.Context(), k, known)
 		clear(known)
 		for _, m := range next {

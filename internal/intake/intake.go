@@ -222,7 +222,7 @@ func (d *Folder) openat(rel string, flags int, resolve uint64) (int, error) {
 	if noOpenat2.Load() {
 		return d.walk(rel, flags)
 	}
-	how := unix.OpenHow{Flags: uint64(flags | unix.O_NOFOLLOW | unix.O_CLOEXEC), Resolve: resolve}
+	how := unix.OpenHow{Flags: uint64(flags | unix.O_NOFOLLOW | unix.O_CLOEXEC | durable.LargeFile), Resolve: resolve}
 	for range renameRetries {
 		fd, err := unix.Openat2(int(d.file.Fd()), rel, &how)
 		switch {

@@ -49,8 +49,10 @@ const (
 	StagedRecord Place = "/opt/sluice/{component}/staged.json"
 	Versions     Place = "/opt/sluice/{component}/versions.json"
 	Journal      Place = "/opt/sluice/{component}/journal.json"
+	SpareJournal Place = "/opt/sluice/{component}/journal.spare.json"
 	Step         Place = "/opt/sluice/{component}/step"
 	Drift        Place = "/opt/sluice/{component}/drift.json"
+	Excused      Place = "/opt/sluice/{component}/excused.json"
 	LogOf        Place = "/opt/sluice/{component}/log"
 	LastLines    Place = "/opt/sluice/{component}/log/last"
 	FailedLog    Place = "/opt/sluice/{component}/log/failed"
@@ -68,6 +70,7 @@ const (
 	Staged       Place = "/opt/sluice/{component}/mark/staged"
 	Reserve      Place = "/opt/sluice/{component}/reserve"
 	HostLock     Place = "/opt/sluice/host.lock"
+	Copies       Place = "/opt/sluice/copies.json"
 
 	PointerRun    Place = "/run/sluice-pointer/{component}"
 	PointerAnswer Place = "/run/sluice-pointer/{component}/pointer.json"
@@ -79,8 +82,16 @@ const (
 	UpkeepRun     Place = "/run/sluice-upkeep"
 	LookMarks     Place = "/run/sluice-upkeep/mark"
 	LookMark      Place = "/run/sluice-upkeep/mark/{component}"
+	CheckRun      Place = "/run/sluice-check"
+	UpkeepCheck   Place = "/run/sluice-check/check.json"
+	HealRun       Place = "/run/sluice-heal"
+	HealCheck     Place = "/run/sluice-heal/check.json"
+	ProbeRun      Place = "/run/sluice-probe"
+	ProbeReport   Place = "/run/sluice-probe/{component}.json"
 	VerifyRun     Place = "/run/sluice-verify"
 	VerifyLock    Place = "/run/sluice-verify/lock"
+
+	IdentityCopies Place = "/run/sluice-identity" // see FetchIdentityDropIn
 
 	SystemdUnits Place = "/etc/systemd/system"
 	StoreDropIn  Place = "/etc/systemd/system/sluice-fetch.service.d/store.conf"
@@ -95,6 +106,7 @@ const (
 	UserVerify  = "sluice-verify"
 	UserPointer = "sluice-pointer"
 	UserUpkeep  = "sluice-upkeep"
+	UserProbe   = "sluice-probe"
 	GroupLogs   = "sluice-logs" // has one member, fetch: verify is in fetch's own group
 )
 
@@ -104,9 +116,8 @@ const (
 	Box      = "box"    // what the box runs, and with which values
 )
 
-// Steps are the programs of root and verify that a path unit starts for a component, when a
-// marker is raised: sluice-<step>@<component>.path.
-var Steps = []string{"verify", "stage", "apply", "repair"}
+// ProbeService asks the probes of the good builds for as long as they run.
+const ProbeService = "sluice-probe.service"
 
 // A Kind says what is at a Place.
 type Kind string
@@ -171,6 +182,8 @@ var Table = []Row{
 	{Opt, Folder, 0o755, UserRoot, UserRoot, "enroll", "all", "root's side"},
 	{HostLock, File, 0o600, UserRoot, UserRoot, "apply", "root",
 		"held until a journal claims its build's paths: no two components claim one"},
+	{Copies, File, 0o644, UserRoot, UserRoot, "apply, heal", "root, sluice box",
+		"the data folders that may have copies, and whose they are; changed under host.lock"},
 	{OptOf, Folder, 0o755, UserRoot, UserRoot, "enroll", "all", "root's state of one component"},
 	{Lock, File, 0o600, UserRoot, UserRoot, "stage, apply, recover", "root",
 		"one root program at a time; 0600, because whoever can open a lock can hold it"},
@@ -188,10 +201,14 @@ var Table = []Row{
 		"the manifest digest of each version, so that none comes back with other bytes"},
 	{Journal, File, 0o644, UserRoot, UserRoot, "apply, recover", "all",
 		"the open roll; while it exists, there is something to finish or undo"},
+	{SpareJournal, File, 0o644, UserRoot, UserRoot, "apply", "recover",
+		"the journal of an open roll as it was when data was moved: it names the copies if the journal is damaged"},
 	{Step, File, 0o644, UserRoot, UserRoot, "apply, recover", "all",
 		"where in its phase the open roll is, for those who watch: recovery does not need it"},
 	{Drift, File, 0o644, UserRoot, UserRoot, "apply, stage", "all",
 		"what differs from the good build, or did lately; exists only while there is something to tell"},
+	{Excused, File, 0o644, UserRoot, UserRoot, "apply, recover", "all",
+		"the probes of the good build that have failed since before its roll; there is none after most rolls"},
 	{Trust, Folder, 0o755, UserRoot, UserRoot, "enroll, stage", "all", "<n>.json: the trust documents root has accepted"},
 	{Sets, Folder, 0o755, UserRoot, UserRoot, "stage, enroll", "all",
 		"<version>: never changes; .<version>.partial while it is copied"},
@@ -230,6 +247,16 @@ var Table = []Row{
 	{LookMarks, Folder, 0o770, UserUpkeep, UserRoot, "upkeep", "apply", "holds the markers, so that root can remove them"},
 	{LookMark, Marker, 0, UserUpkeep, UserUpkeep, "upkeep", "sluice-repair@.path",
 		"something is not as the good build made it: root looks itself"},
+	{CheckRun, Folder, 0o755, UserUpkeep, UserUpkeep, "upkeep", "all", "made by systemd, and gone when upkeep is"},
+	{UpkeepCheck, File, 0o644, UserUpkeep, UserUpkeep, "upkeep", "fetch, sluice-heal-urgent.service",
+		"which units of the pipeline can't start or go on; written at each check, so that its age tells"},
+	{HealRun, Folder, 0o755, UserRoot, UserRoot, "heal", "all", "what heal tells fetch"},
+	{HealCheck, File, 0o644, UserRoot, UserRoot, "heal", "fetch", "the same check by heal, while upkeep makes none"},
+	{IdentityCopies, Folder, 0o755, UserRoot, UserRoot, "a drop-in of enroll", "fetch, fetch pointer",
+		"before systemd 252: a folder for each of the two services, with its copy of the identity"},
+	{ProbeRun, Folder, 0o755, UserProbe, UserProbe, "upkeep -probes", "all", "made by systemd (RuntimeDirectory=)"},
+	{ProbeReport, File, 0o644, UserProbe, UserProbe, "upkeep -probes", "fetch, upkeep, sluice box",
+		"how each probe is, and when it last passed; counts only while it is fresh, and never for root"},
 	{VerifyRun, Folder, 0o755, UserVerify, UserVerify, "verify", "verify", "made by systemd (RuntimeDirectory=)"},
 	{VerifyLock, File, 0o600, UserVerify, UserVerify, "verify", "verify", "one verify at a time on a host"},
 }

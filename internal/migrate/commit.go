@@ -42,6 +42,9 @@ func (p *Plan) write(ctx context.Context, progress func(done, total int64)) (*fl
 	if err := p.home.checkStore(ctx, p.migration.To); err != nil {
 		return nil, err
 	}
+	if err := store.CheckConditions(ctx, p.migration.To); err != nil {
+		return nil, err
+	}
 	pointers := p.newPointers()
 	home, err := p.writeHome(pointers)
 	if err != nil {

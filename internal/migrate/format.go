@@ -5,6 +5,8 @@
 // A signed document of the first format is one of today's without the members that name its deployment and its
 // trust document. Nobody can add them without the keys, so a store is signed anew, and a box gets a new root of trust.
 //
+// The files named *_linux.go convert a box. All others are the operator's side, which also runs on macOS.
+//
 // It does not keep two stores in step: what is promoted to the old one afterwards is not in the new one.
 package migrate
 
@@ -18,7 +20,6 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"sluice/internal/apply"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
@@ -149,8 +150,11 @@ func IsOldStore(ctx context.Context, s store.Store) bool {
 // both releases call themselves 0.1.0.
 func IsOldPipeline(m contract.Manifest) bool {
 	return m.Component == layout.Pipeline && m.Reads[contract.RecordsLadder] == contract.One &&
-		m.Ships(apply.FetchService) && !m.Ships(upkeepService)
+		m.Ships(fetchService) && !m.Ships(upkeepService)
 }
 
-// upkeepService came with the second format.
-const upkeepService = "sluice-upkeep.service"
+// Units by which the formats are told apart.
+const (
+	fetchService  = "sluice-fetch.service"  // both have it
+	upkeepService = "sluice-upkeep.service" // came with the second
+)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 
 	"sluice/internal/contract"
@@ -129,4 +130,9 @@ func (h newHome) finish(ctx context.Context, home *fleet.Home, m Migration) erro
 		return err
 	}
 	return (&durable.Disk{}).Rename(filepath.Join(h.dir, migratingFile), filepath.Join(h.dir, migratedFile))
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
 }

@@ -14,6 +14,7 @@ import (
 	"sluice/internal/fleet"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/token"
 	"sluice/internal/trust"
@@ -219,7 +220,7 @@ func (p *Plan) planPointer(ctx context.Context, pointer contract.Pointer, status
 			err := p.planBundle(ctx, fmt.Sprintf("%s %s", pointer.Component, release.Version), artifact)
 			switch {
 			case store.IsNotExist(err) && i == 0:
-				return p.source.tampered(outcome.NoArtifact, artifact.Key, fmt.Errorf("it is missing, and is promoted on %s",
+				return p.source.tampered(reason.NoArtifact, artifact.Key, fmt.Errorf("it is missing, and is promoted on %s",
 					pointer.Channel), "Then promote that bundle again with the old command")
 			case store.IsNotExist(err): // somebody has made room
 				p.warn("the old store has lost %q: no box can go back to that release", artifact.Key)

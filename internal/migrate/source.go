@@ -16,6 +16,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 	"sluice/internal/unit"
@@ -29,7 +30,7 @@ type source struct {
 }
 
 // tampered returns the refusal of a store that is not as its operator left it.
-func (s source) tampered(word outcome.Word, key string, cause error, remedy string) error {
+func (s source) tampered(word reason.Code, key string, cause error, remedy string) error {
 	var worded *outcome.Error
 	if errors.As(cause, &worded) {
 		cause = worded.Err
@@ -64,14 +65,14 @@ func (s source) trust(ctx context.Context) (trust.Set, error) {
 		key := contract.TrustKey(set.Number + 1)
 		data, err := store.TrustDocument(ctx, s.store, set.Number+1)
 		if store.IsNotExist(err) {
-			return set, s.tampered(outcome.BadSignature, key, fmt.Errorf("it is missing, and document %d is there", newest),
+			return set, s.tampered(reason.BadSignature, key, fmt.Errorf("it is missing, and document %d is there", newest),
 				"Then put it back: each box has a copy in /opt/sluice/sluice/trust")
 		}
 		if err != nil {
 			return set, err
 		}
 		if set, err = nextTrust(set, data); err != nil {
-			return set, s.tampered(outcome.BadSignature, key, err, "Then remove it: boxes refuse it, too")
+			return set, s.tampered(reason.BadSignature, key, err, "Then remove it: boxes refuse it, too")
 		}
 	}
 	return set, nil
@@ -85,7 +86,7 @@ func (s source) compare(ctx context.Context, number int) error {
 	}
 	if theirs, err := contract.Spoken.DecodeEnvelope(data); err != nil ||
 		!bytes.Equal(theirs.Payload, s.file.Trust.Payload) {
-		return outcome.Refuse(outcome.WrongDeployment, "%s does not have the trust document of this deployment file. "+
+		return outcome.Refuse(reason.WrongDeployment, "%s does not have the trust document of this deployment file. "+
 			"Nothing was written. Check that the file is this store's, and check -store and SLUICE_STORE. If both are "+
 			"right, somebody has changed %q there", s.store, contract.TrustKey(number))
 	}
@@ -144,11 +145,11 @@ func (s source) pointer(ctx context.Context, set trust.Set, target contract.Targ
 	}
 	pointer, err := verifyPointer(set, target, object.Data)
 	if err != nil {
-		return pointer, s.tampered(outcome.BadSignature, key, err, remedy)
+		return pointer, s.tampered(reason.BadSignature, key, err, remedy)
 	}
 	known := s.file.Watermarks[string(target.Component)].PromotedAt
 	if s.file.Components[string(target.Component)] == string(target.Channel) && pointer.PromotedAt.Before(known.Time) {
-		return pointer, s.tampered(outcome.Replay, key, fmt.Errorf("it is from %s, and the deployment file knows a promote "+
+		return pointer, s.tampered(reason.Replay, key, fmt.Errorf("it is from %s, and the deployment file knows a promote "+
 			"at %s", pointer.PromotedAt, known), remedy)
 	}
 	return pointer, nil
@@ -189,7 +190,7 @@ func (s source) withBundle(ctx context.Context, artifact contract.Artifact, use 
 		return fmt.Errorf("reading %q of %s: %w", artifact.Key, s.store, err)
 	}
 	if size != artifact.Size || digest != artifact.SHA256 {
-		return s.tampered(outcome.DigestMismatch, artifact.Key, errors.New("it has other bytes than were signed"),
+		return s.tampered(reason.DigestMismatch, artifact.Key, errors.New("it has other bytes than were signed"),
 			"Then put the bundle back, or remove it if only the history names it")
 	}
 	return use(file.Name())

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/graph"
+	"sluice/internal/impact"
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/systemd"
@@ -47,35 +47,6 @@ func late(c contract.Component, file string) bool {
 	name := path.Base(file)
 	return c == layout.Pipeline && strings.HasPrefix(file, contract.UnitsFolder) &&
 		(strings.HasPrefix(name, "sluice-apply") || strings.HasPrefix(name, "sluice-recover"))
-}
-
-// changedFiles returns the files and links of two builds that are not the same in both. There may be 65,536.
-func changedFiles(a, b contract.Manifest) (changed []string) {
-	left := map[string]contract.File{}
-	for _, f := range b.Files {
-		left[f.Path] = f
-	}
-	for _, f := range a.Files {
-		if left[f.Path] != f {
-			changed = append(changed, f.Path)
-		}
-		delete(left, f.Path)
-	}
-	changed = slices.AppendSeq(changed, maps.Keys(left))
-	for _, links := range []map[string]string{a.Links, b.Links} {
-		for at := range links {
-			if a.Links[at] != b.Links[at] {
-				changed = append(changed, at)
-			}
-		}
-	}
-	return changed
-}
-
-func differs(file string, a, b contract.Manifest) bool {
-	fa, ina := a.File(file)
-	fb, inb := b.File(file)
-	return ina != inb || fa.SHA256 != fb.SHA256 || fa.Mode != fb.Mode
 }
 
 func (k Maker) link(b Build) graph.Node {
@@ -181,7 +152,7 @@ func (m *move) files(b, other Build) []graph.Node {
 		n.Needs = about("quiet", b.Manifest.Units.Quiesce...)
 		if late(m.State.Name, f.Path) {
 			n.Step, n.Late, n.Last = stepLateFiles, true, true
-			if other.None() || differs(f.Path, b.Manifest, other.Manifest) {
+			if other.None() || impact.Differs(f.Path, b.Manifest, other.Manifest) {
 				changed = append(changed, n.Ref)
 			}
 		}
@@ -345,7 +316,7 @@ func (k Maker) KeepWayBack(b, next Build, reserve int) error {
 	return k.batch(func(k Maker) error {
 		for _, f := range b.Manifest.Files {
 			target := Target(f.Path)
-			if target == "" || !differs(f.Path, b.Manifest, next.Manifest) {
+			if target == "" || !impact.Differs(f.Path, b.Manifest, next.Manifest) {
 				continue
 			}
 			data, err := readSigned(filepath.Join(b.Set, filepath.FromSlash(f.Path)), f)

@@ -26,7 +26,7 @@ import (
 // Kept is the graph of a build that was applied, as it has to stay. Its nodes are those of a roll,
 // except that what a person changed is told apart from what is missing, and that services that
 // run are looked at, too.
-func (k Maker) Kept(b Build, applied contract.Applied) *graph.Dag {
+func (k Maker) Kept(ctx context.Context, b Build, applied contract.Applied) *graph.Dag {
 	m := &move{Maker: k, live: b, retiring: b, edits: k.edits(), undone: map[string]time.Time{}}
 	m.accounts = &graph.Batch{Up: func(ctx context.Context, refs []graph.Ref) error {
 		return k.tool(ctx, refs, "systemd-sysusers")
@@ -54,8 +54,9 @@ func (k Maker) Kept(b Build, applied contract.Applied) *graph.Dag {
 		n.Check = func(context.Context) graph.Check { return k.fragmentMade(names([]graph.Ref{n.Ref})[0]) }
 		nodes, fragments = append(nodes, n), append(fragments, n.Ref)
 	}
-	nodes = append(nodes, m.keptServices(b, fragments)...)
 	told := k.State.Kept(applied)
+	nodes = append(nodes, m.keptServices(ctx, b, fragments, told)...)
+	nodes = append(nodes, k.keptProbes(b, applied)...)
 	for _, u := range k.Enable(b.Manifest) {
 		nodes = append(nodes, graph.Node{Ref: graph.Ref("enabled:" + u), Step: stepEnabled,
 			Up: func(ctx context.Context) error {
@@ -137,9 +138,9 @@ func (k Maker) dropIns(target string, applied contract.Time) []string {
 			if err != nil {
 				continue
 			}
-			ours := k.State.Root.Join(string(layout.StoreDropIn))
-			if record.Changed(st).After(applied.Time) && f != ours {
-				out = append(out, strings.TrimPrefix(f, strings.TrimSuffix(string(k.State.Root), "/")))
+			onBox := strings.TrimPrefix(f, strings.TrimSuffix(string(k.State.Root), "/"))
+			if record.Changed(st).After(applied.Time) && !slices.Contains(layout.DropIns, layout.Place(onBox)) {
+				out = append(out, onBox)
 			}
 		}
 	}
@@ -170,24 +171,6 @@ func (k Maker) edits() []edit {
 		}
 	}
 	return out
-}
-
-// misread finds out that a service runs with what somebody had changed, although that is undone.
-func (m *move) misread(ctx context.Context, name string) graph.Check {
-	u, err := m.Manager.Unit(ctx, name)
-	if err != nil || !u.Active() || u.MainStart == 0 {
-		return graph.Check{Answer: graph.Success}
-	}
-	began := time.Now().Add(-systemd.Since(u.MainStart))
-	if at, undone := m.undone[name]; undone && began.After(at) {
-		return graph.Check{Answer: graph.Failed, Text: "it runs with a unit that was edited"}
-	}
-	for _, e := range m.edits {
-		if began.After(e.from) && began.Before(e.to) {
-			return graph.Check{Answer: graph.Changed, Text: "it runs with files of the build that were edited"}
-		}
-	}
-	return graph.Check{Answer: graph.Success}
 }
 
 // maxAside is how many changes of one file are kept beside it. One more replaces the last.
@@ -293,90 +276,6 @@ func (k Maker) pathMade(kind, name string) graph.Check {
 		return graph.Check{Answer: graph.Unknown, Text: err.Error()}
 	}
 	return graph.Check{Answer: graph.Success}
-}
-
-// keptServices are those of a build. What a roll restarts is started again if it has failed. Any
-// other, like a job of a timer, has its own turn: that it failed is only told.
-func (m *move) keptServices(b Build, fragments []graph.Ref) []graph.Node {
-	if !m.Manager.Live() {
-		return nil
-	}
-	var nodes []graph.Node
-	for _, name := range b.Manifest.UnitFiles() {
-		if path.Ext(name) != ".service" || strings.Contains(name, "@.") {
-			continue
-		}
-		armed := slices.Contains(b.Manifest.Units.Enable, name)
-		n := graph.Node{Ref: graph.Ref("service:" + name), Step: stepServices, Runs: true,
-			// Not the fragments: it may run without a folder that can't be made again.
-			Needs: append([]graph.Ref{Link, Environment, "reload"}, about("file", Target(contract.UnitsFolder+name))...)}
-		if !slices.Contains(b.Manifest.Units.Quiesce, name) && slices.ContainsFunc(b.Manifest.Units.Restart,
-			func(r contract.Restart) bool { return r.Unit == name }) {
-			n.Reads = append([]graph.Ref{Link}, fragments...)
-			if len(b.reads(name, b.environment)) > 0 {
-				n.Reads = append(n.Reads, Environment)
-			}
-			n.Up = func(ctx context.Context) error {
-				k := m.Maker
-				k.Jobs = map[string]string{}
-				err := k.Restart(ctx, b, []string{name})
-				delete(m.undone, name)
-				return systemd.Done("restarting", name, k.Jobs[name], err)
-			}
-		}
-		n.Check = func(ctx context.Context) graph.Check {
-			c := m.serves(ctx, name, armed)
-			switch {
-			case n.Up == nil && c.Answer == graph.Failed:
-				c.Text += ". It is no service that is kept up: it runs at its next turn"
-			case n.Up != nil && c.Answer == graph.Success:
-				return m.misread(ctx, name)
-			}
-			return c
-		}
-		nodes = append(nodes, n)
-	}
-	return nodes
-}
-
-// idleFor is how long the manager may take until it starts a service again without a word of it.
-const idleFor = 10 * time.Second
-
-// serves says how a service is. armed: the build enables it.
-func (k Maker) serves(ctx context.Context, name string, armed bool) graph.Check {
-	u, err := k.Manager.Unit(ctx, name)
-	failed := func(answer graph.Answer) graph.Check { return graph.Check{Answer: answer, Text: u.Ended()} }
-	switch {
-	case err != nil:
-		return graph.Check{Answer: graph.Unknown, Text: err.Error()}
-	case u.LoadState == "masked":
-		return graph.Check{Answer: graph.Changed, Text: "masked"}
-	case u.NRestarts >= graph.LoopsAfter &&
-		time.Since(time.UnixMicro(int64(u.Began))) < time.Duration(u.NRestarts)*graph.Calm &&
-		(u.SubState == "auto-restart" || systemd.Since(u.MainStart) < graph.Steady): // it lives shortly, each time
-		text := fmt.Sprintf("started again %d times", u.NRestarts)
-		if u.ExitCode != 0 {
-			text += ": " + u.Ended()
-		}
-		return graph.Check{Answer: graph.Looping, Text: text}
-	case u.SubState == "auto-restart" && systemd.Since(u.MainExit) > idleFor:
-		return failed(graph.Hopeless) // the manager will start it
-	case u.Wanted():
-		return graph.Check{Answer: graph.Success}
-	case u.Type == "oneshot" && u.Unmet: // since it failed, there was nothing for it to do
-		return graph.Check{Answer: graph.Completed}
-	case u.ActiveState == "failed" && u.Misconfigured():
-		return failed(graph.Hopeless)
-	case u.ActiveState == "failed":
-		return failed(graph.Failed)
-	case u.Type == "oneshot" || len(u.TriggeredBy) > 0:
-		return graph.Check{Answer: graph.Completed}
-	case !armed || u.UnitFileState != "enabled" || u.Unmet || u.ActiveState == "deactivating":
-		return graph.Check{Answer: graph.Skipped}
-	case u.ActiveEnter == 0:
-		return graph.Check{Answer: graph.Failed, Text: "not started"}
-	}
-	return k.stopped(ctx, u, "stopped, or ended by itself without an error")
 }
 
 // together is how far apart two units may go down that the manager stops in one transaction, in µs.

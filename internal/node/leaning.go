@@ -36,17 +36,3 @@ func (m *move) leaning(other Build) []graph.Node {
 	}
 	return nodes
 }
-
-// rereads reports whether a service has only to read anew what differs between two builds, and not to start again.
-func (k Maker) rereads(name string, live, retiring Build) bool {
-	for _, d := range k.Dependants {
-		if d.Manifest.Ships(name) {
-			return slices.Contains(restartOf(d.Manifest, name).Reload, string(k.State.Name))
-		}
-	}
-	was, is := restartOf(retiring.Manifest, name).Reload, restartOf(live.Manifest, name).Reload
-	return len(was) > 0 && len(is) > 0 && !movesData(live.Manifest, retiring.Manifest) && !live.rereads(retiring, name) &&
-		!slices.ContainsFunc(changedInputs(name, live.Manifest, retiring.Manifest), func(in string) bool {
-			return !slices.Contains(was, in) || !slices.Contains(is, in)
-		})
-}

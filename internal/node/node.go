@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,16 +21,18 @@ import (
 // Deadlines of the nodes. Stopping a unit takes as long as the manager gives
 // it, see stopTime.
 const (
-	callTimeout  = 30 * time.Second
-	toolTimeout  = 60 * time.Second
-	startTimeout = 2 * time.Minute
-	toolOutput   = 4 << 10
+	callTimeout   = 30 * time.Second
+	reloadTimeout = 3 * time.Minute // as systemctl waits: generators alone may take 90 s
+	toolTimeout   = 60 * time.Second
+	startTimeout  = 2 * time.Minute
+	toolOutput    = 4 << 10
 )
 
 // The steps of a move, in the order in which they are gone up. After services
 // the new build is judged; what follows waits for that.
 const (
-	stepQuiet = iota
+	stepBarrier = iota
+	stepQuiet
 	stepLink
 	stepFiles
 	stepAccounts
@@ -37,6 +40,7 @@ const (
 	stepTmpfiles
 	stepReload
 	stepData
+	stepBarrierLifted
 	stepSockets
 	stepServices
 	stepLateFiles
@@ -112,10 +116,14 @@ type Maker struct {
 	Back bool
 	// Off are units that the owner of the box has disabled or masked: they stay so.
 	Off []string
+	// Revive are services that have failed or hang: they restart although nothing of theirs has changed.
+	Revive []string
 	// Dependants are the good builds of other components that need this one: see leaning.
 	Dependants []Build
 	// Undo: of a build that is kept, what the owner has changed is put back, too.
 	Undo bool
+	// AskProbe asks a probe of a build that is kept. Only root does; with nil, the prober's report counts.
+	AskProbe func(context.Context, contract.Probe) error
 	// Jobs collects how each restart ended, for the gate to judge.
 	Jobs map[string]string
 	// Data has the data of the build that is moved to in its place, with all services stopped that could use it. On
@@ -153,7 +161,9 @@ func (k Maker) Graph(live, retiring Build) *graph.Dag {
 	m.written = &graph.Batch{Up: m.writeAll}
 	m.services = &graph.Batch{
 		Up: func(ctx context.Context, refs []graph.Ref) error {
-			return k.restart(ctx, live, names(refs), func(u string) bool { return k.rereads(u, live, retiring) })
+			return k.restart(ctx, live, names(refs), func(u string) bool {
+				return !slices.Contains(k.Revive, u) && k.rereads(u, live, retiring)
+			})
 		},
 		Down: func(ctx context.Context, refs []graph.Ref) error { return k.stop(ctx, names(refs)...) },
 	}
@@ -167,6 +177,7 @@ func (m *move) nodes(b, other Build) []graph.Node {
 	if b.hasUnits() || other.hasUnits() {
 		nodes = append(nodes, m.reload(b, other))
 	}
+	nodes = append(nodes, m.dataNodes()...)
 	if b.None() {
 		return nodes
 	}
@@ -175,67 +186,11 @@ func (m *move) nodes(b, other Build) []graph.Node {
 	}
 	nodes = slices.Concat(nodes, m.environment(b), m.files(b, other), m.placed(b, other), m.made(b),
 		m.enabling(b))
-	if !m.Still && m.Data != nil {
-		nodes = append(nodes, m.data(b))
-	}
 	if !m.Still && !m.Boot {
 		nodes = slices.Concat(nodes, m.quiet(b), m.sockets(b, other), m.running(b, other), m.leaning(other))
 	}
 	return nodes
 }
-
-// Changed returns the units that a move between two builds restarts: those
-// whose own file or one of whose inputs differs, byte for byte, and those that read values
-// which differ.
-func Changed(a, b Build) []string {
-	var out []string
-	for _, r := range a.Manifest.Units.Restart {
-		if b.None() || restarts(r, a.Manifest, b.Manifest) || a.rereads(b, r.Unit) {
-			out = append(out, r.Unit)
-		}
-	}
-	return out
-}
-
-// movesData reports whether the services of two builds are stopped because their data is kept or goes back.
-func movesData(a, b contract.Manifest) bool {
-	return a.Version != b.Version && (a.Data.Kept || b.Data.Kept)
-}
-
-func restarts(r contract.Restart, a, b contract.Manifest) bool {
-	if movesData(a, b) {
-		return true // all have been stopped
-	}
-	return !slices.ContainsFunc(b.Units.Restart, func(o contract.Restart) bool { return o.Unit == r.Unit }) ||
-		len(changedInputs(r.Unit, a, b)) > 0
-}
-
-// changedInputs returns what a service reads of two builds that differs. Both builds' inputs count, so that the answer
-// is the same from both sides.
-func changedInputs(name string, a, b contract.Manifest) []string {
-	inputs, all := []string{contract.UnitsFolder + contract.UnitFile(name), contract.UnitsFolder + socketOf(name)}, false
-	for _, m := range []contract.Manifest{a, b} {
-		r := restartOf(m, name)
-		inputs, all = slices.Concat(inputs, r.Inputs, r.Reload), all || len(r.Inputs) == 0
-	}
-	if all {
-		return changedFiles(a, b)
-	}
-	return slices.DeleteFunc(inputs, func(in string) bool { return !differs(in, a, b) })
-}
-
-// restartOf returns what a manifest says of the restart of a service; the zero value for nothing.
-func restartOf(m contract.Manifest, name string) contract.Restart {
-	i := slices.IndexFunc(m.Units.Restart, func(r contract.Restart) bool {
-		return r.Unit == name || r.Unit == contract.UnitFile(name)
-	})
-	if i < 0 {
-		return contract.Restart{}
-	}
-	return m.Units.Restart[i]
-}
-
-func socketOf(service string) string { return strings.TrimSuffix(service, ".service") + ".socket" }
 
 // names returns what the refs of a batch are about.
 func names(refs []graph.Ref) []string {
@@ -254,6 +209,18 @@ func about(kind string, names ...string) []graph.Ref {
 		out = append(out, graph.Ref(kind+":"+n))
 	}
 	return out
+}
+
+// call makes a call to the manager that waits for no job. No build has a say in how long that takes, so a timeout is
+// systemd.ErrAway.
+func call(ctx context.Context, limit time.Duration, do func(context.Context) error) error {
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := do(limited)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return fmt.Errorf("%w: it did not answer within %s", systemd.ErrAway, limit)
+	}
+	return err
 }
 
 func (k Maker) within(ctx context.Context, d time.Duration, do func(context.Context) error) error {

@@ -11,6 +11,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/secret"
 )
@@ -24,7 +25,7 @@ func CheckSecrets(s record.State, environment []byte) error {
 	for name, id := range secrets {
 		if missing(s, contract.Sum(environment), name) {
 			if _, err := decrypt(s, id); err != nil && !errors.Is(err, fs.ErrPermission) { // who may not look can't tell
-				return outcome.Defer(outcome.Needs, "this box can't read secret %s: accept the box with 'sluice trust accept', "+
+				return outcome.Defer(reason.Needs, "this box can't read secret %s: accept the box with 'sluice trust accept', "+
 					"if it is new, and run 'sluice set -again': %w", name, err)
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/graph"
+	"sluice/internal/impact"
 	"sluice/internal/systemd"
 	"sluice/internal/unit"
 )
@@ -53,9 +53,9 @@ func (k Maker) instances(units []string) []string {
 }
 
 // Restarts returns the services that a move from other to b restarts on this box:
-// those of Changed, except for what its owner has turned off.
+// those of Changed and of Revive, except for what its owner has turned off.
 func (k Maker) Restarts(b, other Build) []string {
-	return slices.DeleteFunc(k.instances(Changed(b, other)), func(u string) bool {
+	return slices.DeleteFunc(k.withRevived(b, k.instances(Changed(b, other))), func(u string) bool {
 		off := slices.Contains(k.Off, u) && !slices.Contains(k.WasActive, u)
 		return off || Masked(k.State.Root.Join(Target(contract.UnitsFolder+contract.UnitFile(u))))
 	})
@@ -74,7 +74,7 @@ func (m *move) quiet(b Build) []graph.Node {
 }
 
 func (k Maker) daemonReload(ctx context.Context) error {
-	return k.within(ctx, callTimeout, k.Manager.Reload)
+	return call(ctx, reloadTimeout, k.Manager.Reload)
 }
 
 // reload is one for all unit files of a build. It holds up the manager, so it only comes if one of them has changed. On
@@ -86,44 +86,19 @@ func (k Maker) reload(b, other Build) graph.Node {
 			needs = append(needs, about("file", Target(contract.UnitsFolder+name))...)
 		}
 	}
-	is := graph.Check{Answer: graph.Immaterial}
-	if !k.Back && !k.Still && !slices.ContainsFunc(changedFiles(b.Manifest, other.Manifest), func(f string) bool {
-		return strings.HasPrefix(f, contract.UnitsFolder)
-	}) {
-		is = graph.Check{Answer: graph.Success}
-	}
+	isUnit := func(file string) bool { return strings.HasPrefix(file, contract.UnitsFolder) }
+	due := k.Back || k.Still || slices.ContainsFunc(impact.ChangedFiles(b.Manifest, other.Manifest), isUnit)
 	return graph.Node{Ref: "reload", Step: stepReload, Needs: needs, Up: k.daemonReload,
-		Check: func(context.Context) graph.Check { return is }}
-}
-
-// sockets are those that are new or whose own file changed. They come before
-// their services, since a service that runs without its socket keeps the socket
-// from being started. Any other is left alone, so that clients queue and lose
-// nothing.
-func (m *move) sockets(b, other Build) []graph.Node {
-	changed := Changed(b, other)
-	var nodes []graph.Node
-	for _, name := range b.Manifest.UnitFiles() {
-		if path.Ext(name) != ".socket" || strings.Contains(name, "@.") || !slices.Contains(b.Manifest.Units.Enable, name) ||
-			slices.Contains(m.Off, name) {
-			continue
-		}
-		_, had := other.Manifest.File(contract.UnitsFolder + name)
-		service := strings.TrimSuffix(name, ".socket") + ".service"
-		n := graph.Node{Ref: graph.Ref("socket:" + name), Step: stepSockets, Needs: []graph.Ref{"reload", Data},
-			Up: func(ctx context.Context) error { return m.restartSocket(ctx, name, service) }}
-		switch {
-		case had && differs(contract.UnitsFolder+name, b.Manifest, other.Manifest):
-		case !had && slices.Contains(changed, service):
-		case m.Back && slices.Contains(m.WasActive, name):
-			// The manager gives up on a socket whose service ends at once, again and again.
-			n.Check = func(ctx context.Context) graph.Check { return m.isActive(ctx, name) }
-		default:
-			continue
-		}
-		nodes = append(nodes, n)
-	}
-	return nodes
+		Check: func(ctx context.Context) graph.Check {
+			// The roll may have replaced an edit, which is perhaps why the service had failed.
+			if due || slices.ContainsFunc(k.Restarts(b, other), func(name string) bool {
+				u, err := k.Manager.Unit(ctx, name)
+				return err == nil && u.NeedReload
+			}) {
+				return graph.Check{Answer: graph.Immaterial}
+			}
+			return graph.Check{Answer: graph.Success}
+		}}
 }
 
 // running are the services of a build, each one node: it is restarted if its file
@@ -139,12 +114,13 @@ func (m *move) running(b, other Build) []graph.Node {
 			}
 		}
 	}
+	sockets := m.socketsByService(b)
 	var nodes []graph.Node
 	for _, u := range services {
 		n := graph.Node{Ref: graph.Ref("service:" + u), Step: stepServices, Batch: m.services,
-			Needs: slices.Concat([]graph.Ref{Link, Environment, Data, "reload"},
+			Needs: slices.Concat([]graph.Ref{Link, Environment, Data, barrierLifted, "reload"},
 				about("file", Target(contract.UnitsFolder+contract.UnitFile(u))),
-				about("socket", socketOf(u)))}
+				about("socket", sockets[u]...))}
 		if !m.Back { // what went on well before comes up again, whatever the tools say now
 			n.Needs = append(n.Needs, m.fragments(b)...)
 		}
@@ -176,12 +152,9 @@ func (k Maker) restart(ctx context.Context, b Build, units []string, rereads fun
 	var stop time.Duration
 	var queued, reread []string
 	for _, u := range units {
-		// A unit in start-limit-hit is stopped by a restart and then not started;
-		// one that is not loaded makes this call fail, which says nothing.
-		_ = k.within(ctx, callTimeout, func(ctx context.Context) error { return k.Manager.ResetFailed(ctx, u) })
+		k.resetFailed(ctx, u)
 		if slices.Contains(b.Manifest.Units.Quiesce, u) { // a oneshot that was in the middle of a pass
-			err := k.within(ctx, callTimeout, func(ctx context.Context) error { return k.Manager.Queue(ctx, u) })
-			if err != nil {
+			if err := k.queue(ctx, u); err != nil {
 				return err
 			}
 			continue
@@ -204,54 +177,14 @@ func (k Maker) restart(ctx context.Context, b Build, units []string, rereads fun
 	})
 }
 
-// data is after all that the build's services run from, and before whatever starts them: who comes up in between is of
-// the build that the data is for.
-func (m *move) data(b Build) graph.Node {
-	return graph.Node{Ref: Data, Step: stepData, Needs: []graph.Ref{Link, "reload"},
-		Up: func(ctx context.Context) error {
-			if m.Boot {
-				return m.Data(ctx, m.Back, nil, 0)
-			}
-			var services []string
-			var stop time.Duration
-			for _, name := range owners(m.live, m.retiring) {
-				units, err := m.alive(ctx, name)
-				if err != nil {
-					return err
-				}
-				for _, u := range units {
-					if got, err := m.Manager.Unit(ctx, u); err != nil || got.LoadState != "not-found" {
-						services, stop = append(services, u), max(stop, m.stopTime(ctx, u))
-					}
-				}
-			}
-			return m.Data(ctx, m.Back, services, stop)
-		}}
+// resetFailed comes before each restart: a unit in start-limit-hit is stopped by a restart and then not started. The
+// call fails for a unit that is not loaded, which says nothing.
+func (k Maker) resetFailed(ctx context.Context, u string) {
+	_ = call(ctx, callTimeout, func(ctx context.Context) error { return k.Manager.ResetFailed(ctx, u) })
 }
 
-// owners are the services of both builds, which may use the data.
-func owners(a, b Build) []string {
-	var out []string
-	for _, m := range []contract.Manifest{a.Manifest, b.Manifest} {
-		out = append(out, m.UnitFiles()...)
-		for _, r := range m.Units.Restart { // of what was here before Sluice, the file may be elsewhere
-			out = append(out, r.Unit)
-		}
-	}
-	slices.Sort(out)
-	return slices.DeleteFunc(slices.Compact(out), func(u string) bool { return path.Ext(u) != ".service" })
-}
-
-// restartSocket stops the service first: it holds the socket open.
-func (k Maker) restartSocket(ctx context.Context, socket, service string) error {
-	if err := k.stop(ctx, service); err != nil {
-		return err
-	}
-	_ = k.within(ctx, callTimeout, func(ctx context.Context) error { return k.Manager.ResetFailed(ctx, socket) })
-	return k.within(ctx, startTimeout, func(ctx context.Context) error {
-		jobs, err := k.Manager.Restart(ctx, []string{socket})
-		return systemd.Done("restarting", socket, jobs[socket], err)
-	})
+func (k Maker) queue(ctx context.Context, u string) error {
+	return call(ctx, callTimeout, func(ctx context.Context) error { return k.Manager.Queue(ctx, u) })
 }
 
 // enabling are the units that a build arms, once it has proved itself.
@@ -284,39 +217,12 @@ func (m *move) relink() []string {
 	before := m.Enable(retiring.Manifest)
 	for _, u := range m.Enable(live.Manifest) {
 		file := contract.UnitsFolder + contract.UnitFile(u)
-		if slices.Contains(before, u) && differs(file, live.Manifest, retiring.Manifest) &&
+		if slices.Contains(before, u) && impact.Differs(file, live.Manifest, retiring.Manifest) &&
 			live.install(file) != retiring.install(file) {
 			out = append(out, u)
 		}
 	}
 	return out
-}
-
-// reads returns the lines of an environment that matter to a unit of b: the values, if it has them in
-// its environment, and the ids of its secrets.
-func (b Build) reads(name string, environment []byte) (lines []string) {
-	data, err := durable.ReadFile(filepath.Join(b.Set, contract.UnitsFolder, contract.UnitFile(name)), unit.MaxFile)
-	if err != nil {
-		return nil
-	}
-	opts, err := unit.Parse(data)
-	if err != nil {
-		return nil
-	}
-	values, secrets := unit.ReadsValues(b.Manifest.Component, opts), unit.Secrets(b.Manifest.Component, opts)
-	for line := range strings.Lines(string(environment)) {
-		name, _, _ := strings.Cut(line, "=")
-		secret, is := strings.CutPrefix(name, "#")
-		if !is && values || is && slices.Contains(secrets, secret) {
-			lines = append(lines, line)
-		}
-	}
-	return lines
-}
-
-// rereads reports whether a unit of b has other values or secrets in another build.
-func (b Build) rereads(other Build, name string) bool {
-	return b.Values != other.Values && !slices.Equal(b.reads(name, b.environment), b.reads(name, other.environment))
 }
 
 // install is what enabling a unit file makes links of; what can't be read is
@@ -334,7 +240,7 @@ func (b Build) install(file string) string {
 func (m *move) arm(ctx context.Context, refs []graph.Ref) error {
 	units := names(refs)
 	var changed bool
-	err := m.within(ctx, callTimeout, func(ctx context.Context) error {
+	err := call(ctx, callTimeout, func(ctx context.Context) error {
 		var stale []string
 		for _, u := range units {
 			if slices.Contains(m.relink(), u) {
@@ -362,7 +268,7 @@ func (m *move) arm(ctx context.Context, refs []graph.Ref) error {
 	for _, u := range units {
 		switch {
 		case m.Boot:
-			errs = append(errs, m.within(ctx, callTimeout, func(ctx context.Context) error { return m.Manager.Queue(ctx, u) }))
+			errs = append(errs, m.queue(ctx, u))
 		case unit.Armed(u), m.Still && m.missed(ctx, u):
 			errs = append(errs, m.start(ctx, u))
 		}
@@ -370,8 +276,16 @@ func (m *move) arm(ctx context.Context, refs []graph.Ref) error {
 	return errors.Join(errs...)
 }
 
-func (k Maker) start(ctx context.Context, u string) error {
-	return k.within(ctx, startTimeout, func(ctx context.Context) error { return k.Manager.Start(ctx, u) })
+func (m *move) start(ctx context.Context, u string) (err error) {
+	if isSocket(u) && m.socketIsDown(ctx, u) {
+		err = m.restartSocket(ctx, u, m.live.forImpact().ServiceOf(u), true)
+	} else {
+		err = m.within(ctx, startTimeout, func(ctx context.Context) error { return m.Manager.Start(ctx, u) })
+	}
+	if m.Back {
+		return m.unlessDownBefore(u, err)
+	}
+	return err
 }
 
 // disarm is disable --now: triggers first, so that nothing starts what has
@@ -395,7 +309,7 @@ func (m *move) disarm(ctx context.Context, refs []graph.Ref) error {
 			return err
 		}
 	}
-	return m.within(ctx, callTimeout, func(ctx context.Context) error {
+	return call(ctx, callTimeout, func(ctx context.Context) error {
 		_, err := m.Manager.Disable(ctx, units)
 		if errors.Is(err, systemd.ErrNoUnit) {
 			return nil // the walk that is undone had not come so far

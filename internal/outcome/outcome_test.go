@@ -5,23 +5,26 @@ import (
 	"fmt"
 	"io/fs"
 	"testing"
+
+	"sluice/internal/reason"
 )
 
 func TestTerminal(t *testing.T) {
 	for _, c := range []struct {
 		outcome Outcome
-		word    Word
+		word    reason.Code
 		attempt int
 		want    bool
 	}{
 		{Applied, "", 1, false}, {Noted, "", 1, false},
-		{Deferred, Needs, 99, false},
-		{Refused, VersionLie, 1, true}, {Refused, ForeignFile, 1, true},
-		{RolledBack, Gate, 1, true}, {RolledBack, Soak, 1, true}, {RolledBack, Converge, 1, true},
-		{RolledBack, Interrupted, 1, false}, {RolledBack, Interrupted, 2, false}, {RolledBack, Interrupted, 3, true},
-		{RolledBack, NoSpace, 2, false}, {RolledBack, IO, 3, true},
-		{RolledBack, Store, 2, false}, {RolledBack, Store, 3, true},
-		{RollbackFailed, Gate, 1, true},
+		{Deferred, reason.Needs, 99, false},
+		{Refused, reason.VersionLie, 1, true}, {Refused, reason.ForeignFile, 1, true},
+		{RolledBack, reason.Gate, 1, true}, {RolledBack, reason.Soak, 1, true}, {RolledBack, reason.Converge, 1, true},
+		{RolledBack, reason.Interrupted, 1, false}, {RolledBack, reason.Interrupted, 2, false},
+		{RolledBack, reason.Interrupted, 3, true},
+		{RolledBack, reason.NoSpace, 2, false}, {RolledBack, reason.IO, 3, true},
+		{RolledBack, reason.Store, 2, false}, {RolledBack, reason.Store, 3, true},
+		{RollbackFailed, reason.Gate, 1, true},
 	} {
 		t.Run(fmt.Sprintf("%s %s %d", c.outcome, c.word, c.attempt), func(t *testing.T) {
 			if got := Terminal(c.outcome, c.word, c.attempt); got != c.want {
@@ -37,8 +40,8 @@ func TestExit(t *testing.T) {
 		want int
 	}{
 		"done": {nil, 0}, "any error": {errors.New("x"), 1}, "usage": {Usage("x"), 2}, "config": {Config("x"), 78},
-		"deferred": {fmt.Errorf("ctx: %w", Defer(Store, "x")), 69}, "refused": {Refuse(Replay, "x"), 1},
-		"rolled back": {Rollback(Gate, "x"), 1},
+		"deferred": {fmt.Errorf("ctx: %w", Defer(reason.Store, "x")), 69}, "refused": {Refuse(reason.Replay, "x"), 1},
+		"rolled back": {Rollback(reason.Gate, "x"), 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := Exit(c.err); got != c.want {
@@ -49,7 +52,7 @@ func TestExit(t *testing.T) {
 }
 
 func TestReason(t *testing.T) {
-	err := Refuse(ForeignFile, "%q is not ours: %w", "/etc/x", fs.ErrExist)
+	err := Refuse(reason.ForeignFile, "%q is not ours: %w", "/etc/x", fs.ErrExist)
 	if got := err.Error(); got != `foreign-file: "/etc/x" is not ours: file already exists` {
 		t.Error(got)
 	}

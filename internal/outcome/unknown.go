@@ -10,9 +10,9 @@ import (
 // probably meant.
 func Unknown[T ~string](kind string, given T, known []T, see string) error {
 	if meant := Nearest(given, known); meant != "" {
-		return Usage("there is no %s %q: did you mean %q? See '%s'", kind, given, meant, see)
+		return Guide("there is no %s %q: did you mean %q? See '%s'", kind, given, meant, see)
 	}
-	return Usage("there is no %s %q: see '%s'", kind, given, see)
+	return Guide("there is no %s %q: see '%s'", kind, given, see)
 }
 
 // Nearest returns the name that somebody probably meant who has mistyped it; "" if none is near. Another

@@ -13,28 +13,35 @@ import (
 // HiddenVerb is the ShortHelp that hides a verb.
 const HiddenVerb = "the spelling of an earlier release"
 
-// Hide hides a flag. It then counts only on the command line: a release without the flag ignored its variable, which
-// people may have exported for other verbs.
+// Hide hides a flag. It ignores its variable, too.
 func Hide(set *flag.FlagSet, name string) {
 	f := set.Lookup(name)
-	f.Value = &hiddenValue{Value: f.Value}
+	f.Value = &commandLineValue{Value: f.Value, hidden: true}
 }
 
-// A hiddenValue is the value of a hidden flag.
-type hiddenValue struct {
+// IgnoreVariable lets a flag count only on the command line. It is for one that a released verb has gained: that
+// release ignored its variable, which people may have exported for other verbs.
+func IgnoreVariable(set *flag.FlagSet, name string) {
+	f := set.Lookup(name)
+	f.Value = &commandLineValue{Value: f.Value}
+}
+
+// A commandLineValue is the value of a flag that ignores its variable.
+type commandLineValue struct {
 	flag.Value
+	hidden        bool
 	onCommandLine bool
 }
 
-func (h *hiddenValue) Set(text string) error {
-	if !h.onCommandLine {
+func (v *commandLineValue) Set(text string) error {
+	if !v.onCommandLine {
 		return nil
 	}
-	return h.Value.Set(text)
+	return v.Value.Set(text)
 }
 
 // IsBoolFlag is how package flag asks whether a flag can stand alone.
-func (h *hiddenValue) IsBoolFlag() bool { return isSwitch(h.Value) }
+func (v *commandLineValue) IsBoolFlag() bool { return isSwitch(v.Value) }
 
 // isSwitch reports whether a flag takes no value.
 func isSwitch(value flag.Value) bool {
@@ -46,7 +53,7 @@ func isSwitch(value flag.Value) bool {
 func visibleFlags(c *ffcli.Command) []*flag.Flag {
 	var visible []*flag.Flag
 	c.FlagSet.VisitAll(func(f *flag.Flag) {
-		if _, hidden := f.Value.(*hiddenValue); !hidden {
+		if v, is := f.Value.(*commandLineValue); !is || !v.hidden {
 			visible = append(visible, f)
 		}
 	})

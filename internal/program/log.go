@@ -2,16 +2,17 @@ package program
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"log/syslog"
 	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
 
 	"github.com/coreos/go-systemd/v22/daemon"
-	"github.com/coreos/go-systemd/v22/journal"
 	"golang.org/x/term"
 )
 
@@ -27,7 +28,7 @@ func Report(name string, err error) {
 	if err.Error() == "" { // all is said already
 		return
 	}
-	if term.IsTerminal(int(os.Stderr.Fd())) || os.Getenv("JOURNAL_STREAM") == "" {
+	if !isJournal(os.Stderr) {
 		for line := range strings.SplitSeq(name+": "+err.Error(), "\n") { // there may be several errors
 			Eprintf("%s\n", line)
 		}
@@ -50,7 +51,11 @@ func clearStatus() {
 // doing. Without either it does nothing.
 func Status(format string, args ...any) {
 	text := Plain(fmt.Sprintf(format, args...)) // a line break would begin another notification (sd_notify(3))
-	if sent, _ := daemon.SdNotify(false, "STATUS="+text); !sent && term.IsTerminal(int(os.Stderr.Fd())) {
+	// An inherited NOTIFY_SOCKET is that of another service, whose status this would replace.
+	if Started() {
+		_, _ = daemon.SdNotify(false, "STATUS="+text)
+	}
+	if term.IsTerminal(int(os.Stderr.Fd())) {
 		line := []rune(text)
 		// What takes more than a line could not be cleared.
 		if width, _, err := term.GetSize(int(os.Stderr.Fd())); err == nil && width > 0 {
@@ -78,8 +83,8 @@ type handler struct {
 func newHandler(f *os.File) *handler {
 	h := &handler{out: f, form: "terminal"}
 	switch {
-	case term.IsTerminal(int(f.Fd())) || os.Getenv("JOURNAL_STREAM") == "":
-	case journal.Enabled():
+	case !isJournal(f):
+	case systemJournal.reachable():
 		h.form = "native"
 	default:
 		h.form = "prefix" // sd-daemon(3); a program without AF_UNIX can't speak the native protocol
@@ -97,25 +102,26 @@ func (h *handler) WithAttrs(a []slog.Attr) slog.Handler {
 	return &c
 }
 
-func priority(l slog.Level) journal.Priority {
+// priority returns the level of syslog(3).
+func priority(l slog.Level) int {
 	switch {
 	case l >= slog.LevelError:
-		return journal.PriErr
+		return int(syslog.LOG_ERR)
 	case l >= slog.LevelWarn:
-		return journal.PriWarning
+		return int(syslog.LOG_WARNING)
 	case l >= slog.LevelInfo:
-		return journal.PriInfo
+		return int(syslog.LOG_INFO)
 	}
-	return journal.PriDebug
+	return int(syslog.LOG_DEBUG)
 }
 
 func (h *handler) Handle(_ context.Context, r slog.Record) error {
 	var line strings.Builder
 	line.WriteString(r.Message)
-	vars := map[string]string{}
+	var fields []field
 	add := func(a slog.Attr) bool {
 		v := a.Value.String()
-		vars["SLUICE_"+strings.ToUpper(a.Key)] = v
+		fields = append(fields, field{"SLUICE_" + strings.ToUpper(a.Key), v})
 		if q := strconv.Quote(v); v == "" || strings.ContainsAny(v, " =") || len(q) > len(v)+2 { // it has escapes
 			v = q
 		}
@@ -128,7 +134,12 @@ func (h *handler) Handle(_ context.Context, r slog.Record) error {
 	r.Attrs(add)
 	switch h.form {
 	case "native":
-		return journal.Send(line.String(), priority(r.Level), vars)
+		err := systemJournal.send(append(fields, field{"PRIORITY", strconv.Itoa(priority(r.Level))},
+			field{"MESSAGE", line.String()}))
+		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+			return err
+		}
+		fallthrough // as for an entry that is too long for a datagram: standard error leads to the journal, too
 	case "prefix":
 		_, err := fmt.Fprintf(h.out, "<%d>%s\n", priority(r.Level), strings.ReplaceAll(line.String(), "\n", " "))
 		return err

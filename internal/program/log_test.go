@@ -10,7 +10,6 @@ import (
 
 // What a service has logged stands in errors and in the log. Its escapes don't reach a terminal.
 func TestNoEscapes(t *testing.T) {
-	t.Setenv("JOURNAL_STREAM", "")
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

@@ -25,10 +25,8 @@ import (
 
 	"sluice/internal/config"
 	"sluice/internal/contract"
-	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
-	"sluice/internal/record"
 )
 
 // Version is set by the linker when a release is built (Makefile).
@@ -58,34 +56,6 @@ func Flags(command string) (*flag.FlagSet, *Common) {
 	fs.StringVar(&c.Component, "component", "", "`name` of the component to work on")
 	return fs, c
 }
-
-// State returns root's state of the component to work on.
-func (c *Common) State() (record.State, error) {
-	name, err := c.Name()
-	return record.State{Root: c.Root(), Disk: &durable.Disk{}, Name: name}, err
-}
-
-// minRun is how long a run that a path unit started lasts at least. An attacker who
-// raises markers without end could otherwise keep the machine busy.
-const minRun = time.Second
-
-// Exec turns do into the Exec of a command that a path unit starts for one component.
-func (c *Common) Exec(do func(ctx context.Context, state record.State) error) func(context.Context, []string) error {
-	return Alone(func(ctx context.Context) error {
-		state, err := c.State()
-		if err != nil {
-			return err
-		}
-		if Started() {
-			defer func(begun time.Time) { time.Sleep(time.Until(begun.Add(minRun))) }(time.Now())
-		}
-		return do(ctx, state)
-	})
-}
-
-// Started reports whether systemd started this program (systemd.exec(5),
-// INVOCATION_ID), and not a person.
-func Started() bool { return os.Getenv("INVOCATION_ID") != "" }
 
 // RunBy returns an error if this is not the user that a program belongs to. Others don't accept
 // the files of another user; and what this user has left could lead root astray.
@@ -288,8 +258,8 @@ func arrange(c *ffcli.Command, args []string) ([]string, error) {
 			}
 			return nil, outcome.Unknown("flag", "-"+name, names, helpOf(c))
 		}
-		if hidden, is := f.Value.(*hiddenValue); is {
-			hidden.onCommandLine = true
+		if v, is := f.Value.(*commandLineValue); is {
+			v.onCommandLine = true
 		}
 		if valued || isSwitch(f.Value) {
 			continue
@@ -321,15 +291,19 @@ func asksHelp(arg string) bool {
 // pointed adds to an error about the command line where to read on, unless it names a command already.
 func pointed(err error, c *ffcli.Command) error {
 	var wrong *outcome.UsageError
-	program, _, _ := strings.Cut(c.FlagSet.Name(), " ")
-	if !errors.As(err, &wrong) || strings.Contains(err.Error(), program+" ") {
+	var guided *outcome.Guidance
+	if !errors.As(err, &wrong) || errors.As(err, &guided) {
 		return err
 	}
-	end := "."
-	if strings.HasSuffix(err.Error(), "?") {
-		end = ""
+	return &outcome.Guidance{Err: fmt.Errorf("%w%s See '%s'", err, fullStop(err.Error()), helpOf(c))}
+}
+
+// fullStop returns what a sentence needs at its end.
+func fullStop(sentence string) string {
+	if strings.HasSuffix(sentence, "?") {
+		return ""
 	}
-	return fmt.Errorf("%w%s See '%s'", err, end, helpOf(c))
+	return "."
 }
 
 // helpOf returns the command that explains c: `sluice help trust add`.
@@ -349,11 +323,11 @@ func Alone(do func(context.Context) error) func(context.Context, []string) error
 	}
 }
 
-// Operand makes the Exec of a command that takes one operand. usage says which.
+// Operand makes the Exec of a command that takes one operand. usage says which, and shows the command.
 func Operand(usage string, do func(ctx context.Context, operand string) error) func(context.Context, []string) error {
 	return func(ctx context.Context, args []string) error {
 		if len(args) != 1 {
-			return outcome.Usage("%s", usage)
+			return outcome.Guide("%s", usage)
 		}
 		return do(ctx, args[0])
 	}

@@ -21,7 +21,7 @@ type unfit struct {
 // watch notes into u the first value that a flag of the tree can't have.
 func (u *unfit) watch(c *ffcli.Command) {
 	c.FlagSet.VisitAll(func(f *flag.Flag) {
-		if hidden, is := f.Value.(*hiddenValue); is && !hidden.onCommandLine { // it ignores its variable, so Given must too
+		if v, is := f.Value.(*commandLineValue); is && !v.onCommandLine { // it ignores its variable, so Given must too
 			return
 		}
 		f.Value = &watched{f.Value, unfit{c, f.Name, nil}, u, nil}

@@ -10,6 +10,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/trust"
 )
 
@@ -50,7 +51,7 @@ func (s State) Answer(in *intake.Folder, ch contract.Channel, step func(next tru
 	set, err = set.Walk(func(n int) ([]byte, error) {
 		raw, err := in.Read(layout.StepName(n), uid, contract.MaxEnvelope)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			err = outcome.Defer(outcome.Store, "%w", err)
+			err = outcome.Defer(reason.Store, "%w", err)
 		}
 		return raw, err
 	}, step)
@@ -66,6 +67,6 @@ func (s State) Answer(in *intake.Folder, ch contract.Channel, step func(next tru
 }
 
 func (s State) noPointer(err error) error {
-	return outcome.Defer(outcome.Store,
+	return outcome.Defer(reason.Store,
 		"root has no pointer of %s (does sluice-pointer@%[1]s.service reach the store?): %w", s.Name, err)
 }

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"sluice/internal/config"
 	"sluice/internal/contract"
@@ -39,6 +40,15 @@ func (s State) Edits() []string {
 func (s State) Removed() bool {
 	_, err := os.Lstat(s.Path(layout.Sets))
 	return errors.Is(err, fs.ErrNotExist)
+}
+
+// RemovalDue reports whether the component is to go, and nothing keeps apply from beginning with that.
+func (s State) RemovalDue(now time.Time) bool {
+	if !config.Gone(s.Root, s.Name) || s.Removed() || s.Open() || config.MayRoll(s.Root, s.Name, false, now) != nil {
+		return false
+	}
+	by, err := s.NeededBy()
+	return err == nil && by == ""
 }
 
 // Gone returns the components that this box has state of, and does not want any more.

@@ -1,12 +1,11 @@
 package record
 
 import (
-	"maps"
-	"slices"
-
 	"sluice/internal/contract"
+	"sluice/internal/impact"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // A Dependant is a component on this box that needs another one, and its good build.
@@ -60,27 +59,23 @@ func (s State) dependants(next bool) (out []Dependant, _ error) {
 	return out, nil
 }
 
-// Fits returns an error as long as a build has to wait for another component: one that it needs does not run here in
-// a version that it names, or one that runs here needs this one and has never run with it.
+// Fits returns an error as long as a build has to wait for another component of this box: see impact.Unmet.
 func (s State) Fits(m contract.Manifest) error {
-	for _, name := range slices.Sorted(maps.Keys(m.Needs)) {
-		a, ok, err := Load[contract.Applied](State{Root: s.Root, Disk: s.Disk, Name: name}, layout.Applied)
-		if err != nil || !ok || !m.Needs[name].Has(a.Version) {
-			return outcome.Defer(outcome.Needs, "%s %s needs %s %s, which this box does not run", m.Component, m.Version, name,
-				m.Needs[name])
-		}
-	}
 	dependants, err := s.Dependants()
 	if err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
+	var manifests []contract.Manifest
 	for _, d := range dependants {
-		if needs := d.Manifest.Needs[s.Name]; !needs.Has(m.Version) {
-			return outcome.Defer(outcome.Needs, "%s %s runs here and needs %s %s: promote a release of %[1]s whose needs list "+
-				"%[5]s, too", d.Name, d.Version, s.Name, needs, m.Version)
-		}
+		manifests = append(manifests, d.Manifest)
 	}
-	return nil
+	return impact.Unmet(m, func(name contract.Component) contract.Version {
+		applied, ok, err := Load[contract.Applied](State{Root: s.Root, Disk: s.Disk, Name: name}, layout.Applied)
+		if err != nil || !ok {
+			return ""
+		}
+		return applied.Version
+	}, manifests)
 }
 
 // Busy returns a component with an open roll that this build needs, or that needs it, or "". Two that lean on each

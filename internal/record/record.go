@@ -230,7 +230,15 @@ func (s State) Save(p layout.Place, r contract.Record) error {
 
 // Conclude writes result.json: how a promote ended here. Everybody can read that. The last
 // lines that its services logged go to a file of their own, which belong to this result only.
+//
+// It is for stage, which reads no report of the prober: all that it takes from the unprivileged side is the hint.
 func (s State) Conclude(r contract.Result, lines string) error {
+	return s.ConcludeAfter(decide.Aftermath{Drift: Optional[contract.Drift](s, layout.Drift)}, r, lines)
+}
+
+// ConcludeAfter is Conclude for apply. before is the Aftermath of when a roll began: while one is open no probe
+// counts, and afterwards drift and values are those of another build.
+func (s State) ConcludeAfter(before decide.Aftermath, r contract.Result, lines string) error {
 	last, err := Intact[contract.Result](s, layout.Result)
 	if err != nil {
 		return err // how often it was tried must not be forgotten
@@ -241,9 +249,12 @@ func (s State) Conclude(r contract.Result, lines string) error {
 		err = s.Disk.WriteFile(s.Path(layout.LastLines), []byte(contract.Clip(lines)), 0o640)
 	}
 	if err != nil { // a full disk must not hide how it ended
-		r.Reason += fmt.Sprintf("; its last lines could not be kept: %s", err)
+		r.Reason = r.Reason.Amend("its last lines could not be kept: %s", err)
 	}
 	r.Schema, r.Reason = contract.One, contract.Clip(r.Reason)
+	if last != nil && !last.Tuple.Equal(r.Tuple) {
+		*last = decide.Superseded(*last, before)
+	}
 	return s.Save(layout.Result, decide.Conclude(last, r))
 }
 
@@ -269,9 +280,9 @@ func (s State) Told(r contract.Result) contract.Result {
 	switch {
 	case r.Reason == "": // it went well
 	case errors.Is(err, fs.ErrPermission):
-		r.Reason += "; only root can see its last log lines"
+		r.Reason = r.Reason.Amend("only root can see its last log lines")
 	case err == nil:
-		r.Reason = contract.Clip(r.Reason + "; " + string(lines))
+		r.Reason = contract.Clip(r.Reason.Amend("%s", lines))
 	}
 	return r
 }
@@ -363,25 +374,7 @@ func Boot() string {
 
 // TrustNumber is the number of the newest document that root has accepted, whether
 // it can be read or not; 0 if there is none.
-func (s State) TrustNumber() (int, error) { return NewestTrust(s.Path(layout.Trust)) }
-
-// NewestTrust returns the highest number of the trust documents in a folder, 0 if there is
-// none.
-func NewestTrust(folder string) (int, error) {
-	newest := 0
-	entries, err := os.ReadDir(folder)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return 0, err
-	}
-	for _, e := range entries {
-		if stem, ok := strings.CutSuffix(e.Name(), ".json"); ok {
-			if n, err := strconv.Atoi(stem); err == nil {
-				newest = max(newest, n)
-			}
-		}
-	}
-	return newest, nil
-}
+func (s State) TrustNumber() (int, error) { return durable.HighestNumber(s.Path(layout.Trust)) }
 
 // Trust returns the trust in force: the newest document that root has
 // accepted. A component that is new here has the trust of the box.

@@ -1,7 +1,6 @@
 package record
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -19,9 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sluice/internal/contract"
-	"sluice/internal/graph"
 	"sluice/internal/layout"
-	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // CheckSet compares every file of a set with its manifest, whose digest must
@@ -154,82 +152,17 @@ func checkFile(path string, want contract.File, checked time.Time) error {
 	return nil
 }
 
-// MaxDrift is the most that drift.json tells of; a box with more has been
-// taken apart, and these say so.
-const MaxDrift = 64
-
-// NoteDamage says in drift.json that the good set is damaged, or that it is
-// not any more. What else has drifted is still told.
-func (s State) NoteDamage(version contract.Version, damage error, at contract.Time) error {
-	var others []contract.DriftRef
-	var applied contract.Time
-	if d := Optional[contract.Drift](s, layout.Drift); d != nil {
-		applied = d.Applied
-		for _, r := range d.Refs {
-			if r.State != contract.NodeDamaged {
-				others = append(others, r)
-			}
-		}
-	}
-	return s.noteDrift(version, applied, damage, others, at)
-}
-
 // minFree is how much must be free below a component's folder so that records can be written.
 const minFree = 256 << 10 // bytes
 
 // Full says that nothing can be recorded of the component any more; "" if that is not so.
-func (s State) Full() string {
+func (s State) Full() reason.Text {
 	var st unix.Statfs_t // what root may use, and not only what everybody may
-	if err := unix.Statfs(s.Path(layout.OptOf), &st); err != nil || int64(st.Bfree)*st.Bsize >= minFree {
+	if err := unix.Statfs(s.Path(layout.OptOf), &st); err != nil || int64(st.Bfree)*int64(st.Bsize) >= minFree {
 		return ""
 	}
-	return fmt.Sprintf("%s: the disk of %q is full, so what is wrong there can't be told", outcome.NoSpace,
-		s.Path(layout.OptOf))
-}
-
-// Kept is what is remembered of the nodes of a build since it was applied.
-func (s State) Kept(applied contract.Applied) map[graph.Ref]graph.Memory {
-	out := map[graph.Ref]graph.Memory{}
-	if d := Optional[contract.Drift](s, layout.Drift); d != nil && d.Applied.Equal(applied.At.Time) {
-		for _, r := range d.Refs {
-			if r.State != contract.NodeDamaged { // which is no node's
-				out[graph.Ref(r.Ref)] = r
-			}
-		}
-	}
-	return out
-}
-
-// NoteDrift says in drift.json what is not as the good build made it. Nothing
-// to say: there is no such file.
-func (s State) NoteDrift(applied contract.Applied, damage error, refs []contract.DriftRef, at contract.Time) error {
-	return s.noteDrift(applied.Version, applied.At, damage, refs, at)
-}
-
-func (s State) noteDrift(version contract.Version, applied contract.Time, damage error, refs []contract.DriftRef,
-	at contract.Time) error {
-	if damage != nil {
-		refs = append([]contract.DriftRef{{Ref: "set:" + string(version), State: contract.NodeDamaged,
-			Text: contract.Clip(damage.Error())}}, refs...)
-	}
-	if len(refs) == 0 {
-		return s.Disk.Remove(s.Path(layout.Drift))
-	}
-	refs = refs[:min(len(refs), MaxDrift)]
-	for i, room := 0, contract.MaxDriftText; i < len(refs); i++ { // a record that is too long could not be read again
-		if room -= len(refs[i].Text) + len(refs[i].Ref); room < 0 {
-			refs = refs[:i]
-		}
-	}
-	d := contract.Drift{Schema: contract.One, At: at, Applied: applied, SetDamaged: damage != nil, Refs: refs}
-	if last := Optional[contract.Drift](s, layout.Drift); last != nil { // an idle box writes nothing
-		d.At = last.At
-		if bytes.Equal(contract.EncodeRecord(*last), contract.EncodeRecord(d)) {
-			return nil
-		}
-		d.At = at
-	}
-	return s.Save(layout.Drift, d)
+	return reason.Of(reason.NoSpace, "the disk of %q is full, so what is wrong there can't be told",
+		s.Path(layout.OptOf)).Text()
 }
 
 // maxEdited is how many changed sets are kept. One more replaces the last.

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -229,10 +230,22 @@ func (c *counted) ReadByte() (byte, error) {
 	return b, err
 }
 
+// maxInput is the most bytes of a file that Make takes. A 32-bit process has 2 or 3 GiB of addresses, and Make needs
+// eight times the size of both files. Apply reads files part by part, and has no such limit.
+const maxInput int64 = min(MaxFile, math.MaxInt/16)
+
+// CheckSize returns an error if a file of this size is too large for Make.
+func CheckSize(size int64) error {
+	if size > maxInput {
+		return fmt.Errorf("a file for a delta can have at most %d bytes on this machine", maxInput)
+	}
+	return nil
+}
+
 // Make returns a delta that makes the new file of the old one. It needs about eight times their size in memory.
 func Make(old, new []byte) ([]byte, error) {
-	if len(old) > MaxFile || len(new) > MaxFile {
-		return nil, fmt.Errorf("a file for a delta can have at most %d bytes", MaxFile)
+	if err := CheckSize(int64(max(len(old), len(new)))); err != nil {
+		return nil, err
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(garbage))
 	h := &Head{OldSize: uint64(len(old)), NewSize: uint64(len(new)), Old: sha256.Sum256(old), New: sha256.Sum256(new)}

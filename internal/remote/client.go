@@ -19,6 +19,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/proxy"
 )
 
 // Times of a client.
@@ -51,8 +52,8 @@ func NewClient(url, token string, ca []byte) (*Client, error) {
 			return nil, outcome.Config("the authority of %s holds no certificate", url)
 		}
 	}
-	c.HTTP.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config,
-		ExpectContinueTimeout: 2 * time.Second}
+	c.HTTP.Transport = proxy.FromEnvironment().Transport(&http.Transport{TLSClientConfig: config,
+		ExpectContinueTimeout: 2 * time.Second})
 	return c, nil
 }
 

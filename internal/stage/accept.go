@@ -16,9 +16,11 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/decide"
 	"sluice/internal/durable"
+	"sluice/internal/impact"
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/trust"
 	"sluice/internal/unit"
@@ -28,7 +30,7 @@ var errNoted = &outcome.Error{Outcome: outcome.Noted, Err: errors.New("runs alre
 
 // onDisk is an end that root's own disk is to blame for, or something on it.
 func onDisk(err error) error {
-	return outcome.Defer(outcome.DiskWord(err, outcome.IO), "%w", err)
+	return outcome.Defer(reason.OfDisk(err, reason.IO), "%w", err)
 }
 
 // accept brings a verified promote to sets/ and staged.json. It reports
@@ -36,7 +38,7 @@ func onDisk(err error) error {
 func (s *Stager) accept(data *intake.Folder, p trust.Pointer, in decide.In) (bool, error) {
 	artifact, ok := p.Payload.Current.For(contract.Here())
 	if !ok {
-		return false, outcome.Refuse(outcome.NoArtifact, "%s has nothing for platform %s", p.Payload.Current.Version,
+		return false, outcome.Refuse(reason.NoArtifact, "%s has nothing for platform %s", p.Payload.Current.Version,
 			contract.Here())
 	}
 	b := contract.Build{Tuple: p.Tuple(), ManifestSHA256: artifact.ManifestSHA256}
@@ -55,9 +57,7 @@ func (s *Stager) accept(data *intake.Folder, p trust.Pointer, in decide.In) (boo
 	if s.DryRun {
 		return false, s.Plan(m)
 	}
-	if err := s.State.Save(layout.StagedRecord, contract.Staged{Schema: contract.One, Build: b,
-		Vouched: p.Water().Vouched, Urgent: p.Payload.Urgent, ExpiresAt: p.Payload.ExpiresAt,
-		WithData: p.Payload.WithData}); err != nil {
+	if err := s.saveStaged(p, b.ManifestSHA256); err != nil {
 		return false, err
 	}
 	if m.Data.Kept { // apply needs room for a copy
@@ -67,6 +67,14 @@ func (s *Stager) accept(data *intake.Folder, p trust.Pointer, in decide.In) (boo
 	}
 	s.Log.Info("staged", "component", s.State.Name, "version", b.Version, "promoted_at", b.PromotedAt)
 	return true, nil
+}
+
+// saveStaged leaves a promote to apply. Its set is there.
+func (s *Stager) saveStaged(p trust.Pointer, manifest contract.Digest) error {
+	return s.State.Save(layout.StagedRecord, contract.Staged{Schema: contract.One,
+		Build:   contract.Build{Tuple: p.Tuple(), ManifestSHA256: manifest},
+		Vouched: p.Water().Vouched, Urgent: p.Payload.Urgent, ExpiresAt: p.Payload.ExpiresAt,
+		WithData: p.Payload.WithData})
 }
 
 // whole checks the good set, and tells drift.json of it: if it is damaged, fetch brings
@@ -79,7 +87,7 @@ func (s *Stager) whole(good contract.Build) error {
 		}
 	}
 	if damage != nil {
-		return outcome.Defer(outcome.BadGoodSet, "%s runs, and its set is damaged: %w", good.Version, damage)
+		return outcome.Defer(reason.BadGoodSet, "%s runs, and its set is damaged: %w", good.Version, damage)
 	}
 	return nil
 }
@@ -126,7 +134,7 @@ func (s *Stager) remember(p trust.Pointer, b contract.Build, good *contract.Appl
 		known, had = digest, true
 	}
 	if had && known != b.ManifestSHA256 {
-		return outcome.Refuse(outcome.Mutated,
+		return outcome.Refuse(reason.Mutated,
 			"%s was here before with other bytes (manifest %s, now %s): a version is immutable, release a new one", b.Version,
 			known, b.ManifestSHA256)
 	}
@@ -142,7 +150,7 @@ func (s *Stager) remember(p trust.Pointer, b contract.Build, good *contract.Appl
 }
 
 // admit checks what the build needs of this box: other components at versions
-// that go together, and, if it is a pipeline, records that it can read.
+// that go together, and, if it is a pipeline, records and manifests that it can read.
 func (s *Stager) admit(m contract.Manifest) error {
 	if m.Component == layout.Pipeline {
 		reads, ok := m.Reads[contract.RecordsLadder]
@@ -150,11 +158,34 @@ func (s *Stager) admit(m contract.Manifest) error {
 			reads = contract.One // which every pipeline reads
 		}
 		if err := record.Readable(s.State.Root, contract.Speaks{contract.RecordsLadder: {reads}}); err != nil {
-			return outcome.Defer(outcome.UpgradeNeeded, "%s %s reads records up to %s, and this box has newer ones: %w",
+			return outcome.Defer(reason.UpgradeNeeded, "%s %s reads records up to %s, and this box has newer ones: %w",
 				m.Component, m.Version, reads, err)
+		}
+		if err := s.checkManifests(m); err != nil {
+			return err
 		}
 	}
 	return s.State.Fits(m)
+}
+
+// checkManifests returns an error if a pipeline can't read the manifest of a build that runs here, or is rolled to.
+func (s *Stager) checkManifests(pipeline contract.Manifest) error {
+	others, err := s.State.Others()
+	if err != nil {
+		return outcome.Defer(reason.IO, "%w", err)
+	}
+	for _, other := range others {
+		for _, link := range []layout.Place{layout.Good, layout.Current} {
+			running, _, err := record.Manifest(other.Path(link))
+			if err != nil { // a damaged set must not keep a box from its update
+				continue
+			}
+			if err := impact.Unreadable(pipeline, running); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // checkSetup returns an error if a release of component box, whose files are in set, is anything else than a setup,
@@ -165,11 +196,11 @@ func (s *Stager) checkSetup(m contract.Manifest, set string) error {
 	}
 	data, err := durable.ReadFile(filepath.Join(set, contract.SetupName), contract.MaxSetup)
 	if err != nil {
-		return outcome.Refuse(outcome.BadBundle, "%w", err)
+		return outcome.Refuse(reason.BadBundle, "%w", err)
 	}
 	setup, err := contract.DecodeSetup(data)
 	if err != nil {
-		return outcome.Refuse(outcome.BadBundle, "%w", err)
+		return outcome.Refuse(reason.BadBundle, "%w", err)
 	}
 	files := []string{contract.SetupName}
 	for _, id := range setup.Secrets() {
@@ -177,12 +208,12 @@ func (s *Stager) checkSetup(m contract.Manifest, set string) error {
 	}
 	for _, f := range m.Files {
 		if !slices.Contains(files, f.Path) || len(m.Files) != len(files) {
-			return outcome.Refuse(outcome.BadBundle, "a release of component %s has the file %q, the secrets that it names, "+
+			return outcome.Refuse(reason.BadBundle, "a release of component %s has the file %q, the secrets that it names, "+
 				"and nothing else", layout.Box, contract.SetupName)
 		}
 	}
 	if err := config.CheckSetup(s.State.Root, setup); err != nil {
-		return outcome.Defer(outcome.UpgradeNeeded, "%w", err)
+		return outcome.Defer(reason.UpgradeNeeded, "%w", err)
 	}
 	return nil
 }
@@ -216,7 +247,7 @@ func (s *Stager) take(data *intake.Folder, b contract.Build, admit func(contract
 	check func(m contract.Manifest, set string) error) (contract.Manifest, error) {
 	m, err := s.makeSet(data, b, admit, check)
 	var e *outcome.Error
-	if s.DryRun || !errors.As(err, &e) || e.Word != outcome.NoSpace || !data.Has(string(b.Version)) {
+	if s.DryRun || !errors.As(err, &e) || e.Code != reason.NoSpace || !data.Has(string(b.Version)) {
 		return m, err
 	}
 	if err := s.makeRoom(); err != nil {
@@ -256,7 +287,7 @@ func (s *Stager) makeSet(data *intake.Folder, b contract.Build, admit func(contr
 		err = onDisk(err)
 	}
 	if err == nil && m.Component != s.State.Name {
-		err = outcome.Refuse(outcome.BadBundle, "it is a bundle of %s", m.Component)
+		err = outcome.Refuse(reason.BadBundle, "it is a bundle of %s", m.Component)
 	}
 	if err == nil {
 		err = check(m, partial)
@@ -290,25 +321,25 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 	status func(string, ...any), admit func(contract.Manifest) error) (contract.Manifest, error) {
 	raw, err := from.Read(filepath.Join(rel, contract.ManifestName), uid, contract.MaxManifest)
 	if errors.Is(err, fs.ErrNotExist) {
-		return contract.Manifest{}, outcome.Defer(outcome.StaleHint, "verify asks for %s and has no tree of it: %w",
+		return contract.Manifest{}, outcome.Defer(reason.StaleHint, "verify asks for %s and has no tree of it: %w",
 			b.Version, err)
 	}
 	if err != nil {
-		return contract.Manifest{}, outcome.Defer(outcome.DigestMismatch, "%w", err)
+		return contract.Manifest{}, outcome.Defer(reason.DigestMismatch, "%w", err)
 	}
 	if contract.Sum(raw) != b.ManifestSHA256 {
-		return contract.Manifest{}, outcome.Defer(outcome.DigestMismatch, "the manifest in %q is not the one that was signed",
+		return contract.Manifest{}, outcome.Defer(reason.DigestMismatch, "the manifest in %q is not the one that was signed",
 			rel)
 	}
 	m, err := contract.Spoken.DecodeManifest(raw)
 	if contract.IsUpgrade(err) {
-		return m, outcome.Defer(outcome.UpgradeNeeded, "%w", err)
+		return m, outcome.Defer(reason.UpgradeNeeded, "%w", err)
 	}
 	if err != nil {
-		return m, outcome.Refuse(outcome.BadBundle, "%w", err)
+		return m, outcome.Refuse(reason.BadBundle, "%w", err)
 	}
 	if m.Version != b.Version || !m.Platform.Runs(contract.Here()) {
-		return m, outcome.Refuse(outcome.BadBundle, "the manifest is that of %s for %s", m.Version, m.Platform)
+		return m, outcome.Refuse(reason.BadBundle, "the manifest is that of %s for %s", m.Version, m.Platform)
 	}
 	if err := admit(m); err != nil {
 		return m, err
@@ -319,7 +350,7 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 		return m, onDisk(err)
 	}
 	if free < 2*m.Size() {
-		return m, outcome.Defer(outcome.NoSpace, "%d bytes are free below %q, %s needs twice its %d", free,
+		return m, outcome.Defer(reason.NoSpace, "%d bytes are free below %q, %s needs twice its %d", free,
 			filepath.Dir(partial), b.Version, m.Size())
 	}
 	if err := errors.Join(disk.RemoveTree(partial), disk.Mkdir(partial, 0o755)); err != nil {
@@ -334,7 +365,7 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 		if folder := path.Dir(f.Path); folder != inside {
 			in.Close()
 			if in, err = from.Sub(path.Join(rel, folder)); err != nil {
-				return m, outcome.Defer(outcome.DigestMismatch, "%w", err)
+				return m, outcome.Defer(reason.DigestMismatch, "%w", err)
 			}
 			inside = folder
 		}
@@ -357,7 +388,7 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 		return durable.ReadFile(filepath.Join(partial, filepath.FromSlash(path)), unit.MaxFile)
 	})
 	if err != nil {
-		return m, outcome.Refuse(outcome.BadBundle, "%w", err)
+		return m, outcome.Refuse(reason.BadBundle, "%w", err)
 	}
 	// Last: its time tells when all the rest was checked (record.CheckStaged).
 	if err := disk.WriteFile(filepath.Join(partial, contract.ManifestName), raw, 0o644); err != nil {
@@ -370,7 +401,7 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 func copyFile(disk *durable.Disk, from *intake.Folder, uid int, f contract.File, to string) error {
 	in, err := from.Open(path.Base(f.Path), uid, f.Size)
 	if err != nil {
-		return outcome.Defer(outcome.DigestMismatch, "%w", err)
+		return outcome.Defer(reason.DigestMismatch, "%w", err)
 	}
 	defer in.Close()
 	return makeFile(disk, f, to, func(temp *durable.Temp) (contract.Digest, int64, error) {
@@ -391,7 +422,7 @@ func makeFile(disk *durable.Disk, f contract.File, to string,
 		return onDisk(fmt.Errorf("copying %q: %w", f.Path, errors.Join(err, temp.Abandon())))
 	}
 	if n != f.Size || digest != f.SHA256 {
-		return errors.Join(outcome.Defer(outcome.DigestMismatch, "%q has other bytes than were signed", f.Path),
+		return errors.Join(outcome.Defer(reason.DigestMismatch, "%q has other bytes than were signed", f.Path),
 			temp.Abandon())
 	}
 	if err := temp.Chmod(fs.FileMode(f.Mode)); err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 )
 
@@ -40,7 +40,7 @@ func TestFilesOfASetup(t *testing.T) {
 			}
 			s := &Stager{State: record.State{Root: layout.Root(t.TempDir())}}
 			err := s.checkSetup(m, set)
-			if c.right != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), string(outcome.BadBundle)) {
+			if c.right != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), string(reason.BadBundle)) {
 				t.Error(err)
 			}
 		})

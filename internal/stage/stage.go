@@ -25,6 +25,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/trust"
 )
@@ -76,7 +77,7 @@ func (s *Stager) Run(ctx context.Context) error {
 		}
 	}
 	if busy != nil {
-		return outcome.Defer(outcome.IO, "%w", busy)
+		return outcome.Defer(reason.IO, "%w", busy)
 	}
 	staged, err := s.locked(ctx)
 	err = blame(err)
@@ -121,7 +122,7 @@ func (s *Stager) wake() error {
 // blame makes an end of what the disk did wrong, wherever that was.
 func blame(err error) error {
 	var e *outcome.Error
-	if err == nil || errors.As(err, &e) || outcome.DiskWord(err, "") == "" {
+	if err == nil || errors.As(err, &e) || reason.OfDisk(err, "") == "" {
 		return err
 	}
 	return onDisk(err)
@@ -131,7 +132,7 @@ func blame(err error) error {
 func (s *Stager) locked(ctx context.Context) (bool, error) {
 	// A roll that is open can't go back to a damaged set: that is mended first.
 	open, drift := s.State.Open(), record.Optional[contract.Drift](s.State, layout.Drift)
-	recovery := outcome.Defer(outcome.Interrupted, "a roll of %s is open: apply recovers it first", s.State.Name)
+	recovery := outcome.Defer(reason.Interrupted, "a roll of %s is open: apply recovers it first", s.State.Name)
 	if open && (drift == nil || !drift.SetDamaged) {
 		return true, recovery
 	}
@@ -163,9 +164,9 @@ func (s *Stager) locked(ctx context.Context) (bool, error) {
 	action, why := decide.Request(in, hint)
 	switch action {
 	case decide.Wait:
-		return false, outcome.Defer(outcome.Store, "%s", why)
+		return false, outcome.Defer(reason.Store, "%s", why)
 	case decide.Ignore:
-		return false, outcome.Refuse(outcome.Replay, "%s", why)
+		return false, outcome.Refuse(reason.Replay, "%s", why)
 	case decide.Mend:
 		return open, s.mend(data, in.Applied.Build)
 	}
@@ -186,6 +187,10 @@ func (s *Stager) locked(ctx context.Context) (bool, error) {
 			return false, err // drift.json tells of it: of this promote there is nothing to say yet
 		}
 		err = errNoted
+		if s.needsApply(p, in) && s.expired(set, p, in.Seen) == nil {
+			err = s.saveStaged(p, in.Applied.ManifestSHA256)
+			staged = err == nil
+		}
 	default:
 		if wait := decide.Rest(in.Result, p.Tuple(), time.Now()); wait > 0 && s.Marked {
 			s.Log.Info("asked again too soon", "component", s.State.Name, "version", p.Payload.Current.Version, "wait", wait)
@@ -256,8 +261,8 @@ func brought(staged bool, err error) bool {
 	if !errors.As(err, &e) {
 		return staged
 	}
-	switch e.Word {
-	case outcome.Needs, outcome.UpgradeNeeded, outcome.NoSpace, outcome.Expired:
+	switch e.Code {
+	case reason.Needs, reason.UpgradeNeeded, reason.NoSpace, reason.Expired:
 		return true
 	}
 	return e.Outcome == outcome.Noted || e.Outcome == outcome.Refused
@@ -299,14 +304,14 @@ func (s *Stager) hint(data *intake.Folder) (contract.Hint, error) {
 		return contract.Hint{}, err
 	}
 	if errors.Is(err, intake.ErrBusy) {
-		return contract.Hint{}, outcome.Defer(outcome.BadHint, "%w", err)
+		return contract.Hint{}, outcome.Defer(reason.BadHint, "%w", err)
 	}
 	if err != nil {
-		return contract.Hint{}, outcome.Refuse(outcome.BadHint, "%w", err)
+		return contract.Hint{}, outcome.Refuse(reason.BadHint, "%w", err)
 	}
 	h, err := contract.Spoken.DecodeHint(raw)
 	if err != nil {
-		return h, outcome.Refuse(outcome.BadHint, "%w", err)
+		return h, outcome.Refuse(reason.BadHint, "%w", err)
 	}
 	return h, nil
 }
@@ -357,9 +362,10 @@ func (s *Stager) AskChild(ctx context.Context, folder string) error {
 	}
 	cmd := exec.CommandContext(ctx, filepath.Join(filepath.Dir(self), "fetch"), "pointer", "-root", string(s.State.Root),
 		"-component", string(s.State.Name))
-	cmd.Env = append(os.Environ(), "RUNTIME_DIRECTORY="+folder)
+	// With an inherited INVOCATION_ID, fetch could take the folder for that of another service.
+	cmd.Env = append(os.Environ(), "RUNTIME_DIRECTORY="+folder, "INVOCATION_ID=")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return outcome.Defer(outcome.Store, "%s: %w", string(out[:min(len(out), contract.MaxReason)]), err)
+		return outcome.Defer(reason.Store, "%s: %w", string(out[:min(len(out), contract.MaxReason)]), err)
 	}
 	return nil
 }
@@ -372,11 +378,11 @@ func (s *Stager) record(p trust.Pointer, err error) error {
 	if !errors.As(err, &e) || s.DryRun {
 		return err
 	}
-	reason := e.Reason()
+	why := e.Reason().Text()
 	if e.Outcome == outcome.Noted {
-		reason, err = "", nil
+		why, err = "", nil
 	}
-	r := contract.Result{Tuple: p.Tuple(), Outcome: e.Outcome, Reason: reason, Config: s.conf.Digest,
+	r := contract.Result{Tuple: p.Tuple(), Outcome: e.Outcome, Reason: why, Config: s.conf.Digest,
 		At: contract.At(time.Now()), TookMS: time.Since(s.started).Milliseconds(), DownMS: -1}
 	s.Log.Info("ended", "component", s.State.Name, "version", r.Version, "outcome", r.Outcome, "reason", r.Reason)
 	return errors.Join(err, s.State.Conclude(r, ""))

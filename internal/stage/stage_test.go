@@ -21,6 +21,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/trust"
 	"sluice/test/fault"
@@ -206,10 +207,10 @@ func TestDiskErrors(t *testing.T) {
 	for name, e := range map[string]struct {
 		err     error
 		lasting bool
-		word    outcome.Word
-	}{"killed": {nil, true, ""}, "full once": {unix.ENOSPC, false, outcome.NoSpace},
-		"full": {unix.ENOSPC, true, outcome.NoSpace}, "broken once": {unix.EIO, false, outcome.IO},
-		"broken": {unix.EIO, true, outcome.IO}, "read-only": {unix.EROFS, true, outcome.IO}} {
+		word    reason.Code
+	}{"killed": {nil, true, ""}, "full once": {unix.ENOSPC, false, reason.NoSpace},
+		"full": {unix.ENOSPC, true, reason.NoSpace}, "broken once": {unix.EIO, false, reason.IO},
+		"broken": {unix.EIO, true, reason.IO}, "read-only": {unix.EROFS, true, reason.IO}} {
 		t.Run(name, func(t *testing.T) {
 			base.t = t
 			n, failed := 1, 0
@@ -311,7 +312,7 @@ func TestReads(t *testing.T) {
 				t.Errorf("staged %v, %v", staged, err)
 			}
 			if r := record.Optional[contract.Result](b.state, layout.Result); !want &&
-				(r == nil || r.Outcome != outcome.Deferred || r.Word() != outcome.UpgradeNeeded) {
+				(r == nil || r.Outcome != outcome.Deferred || r.Reason.Code() != reason.UpgradeNeeded) {
 				t.Errorf("%+v", r)
 			}
 		})
@@ -329,7 +330,7 @@ func TestUnitsOfOthers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t, "edge")
 			b.promote("1", func(m *contract.Manifest) { m.Units = units })
-			if err := b.stage(nil); b.staged() != "" || b.ends() != outcome.BadBundle {
+			if err := b.stage(nil); b.staged() != "" || b.ends() != reason.BadBundle {
 				t.Errorf("it is staged, or the reason is another: %v", err)
 			}
 		})
@@ -427,7 +428,7 @@ func TestDamagedRecords(t *testing.T) {
 				}
 				// The bytes of a version that is on this box are remembered without a record.
 				b.promote("1", func(m *contract.Manifest) { m.VersionText = "other" })
-				if err := b.stage(nil); err == nil || !strings.Contains(err.Error(), string(outcome.Mutated)) {
+				if err := b.stage(nil); err == nil || !strings.Contains(err.Error(), string(reason.Mutated)) {
 					t.Errorf("other bytes: %v", err)
 				}
 			})
@@ -436,10 +437,10 @@ func TestDamagedRecords(t *testing.T) {
 }
 
 // ends is how the last promote ended.
-func (b *bench) ends() outcome.Word {
+func (b *bench) ends() reason.Code {
 	r, _, err := record.Load[contract.Result](b.state, layout.Result)
 	b.must(err)
-	return r.Word()
+	return r.Reason.Code()
 }
 
 // What expires, by which clock: the box's own, or the newest signed time that it
@@ -485,7 +486,7 @@ func TestExpiry(t *testing.T) {
 			if staged := b.staged() == "1"; staged != c.staged || staged != (err == nil) {
 				t.Errorf("staged: %v, %v", staged, err)
 			}
-			if !c.staged && (b.ends() != outcome.Expired || outcome.Exit(err) != outcome.ExitDeferred) {
+			if !c.staged && (b.ends() != reason.Expired || outcome.Exit(err) != outcome.ExitDeferred) {
 				t.Error(err)
 			}
 			// Refreshed, the same promote is staged: nobody promoted anything.
@@ -629,13 +630,13 @@ func TestWatermarks(t *testing.T) {
 	answer := b.answer
 	b.life = [2]contract.Time{contract.At(time.Now().Add(-2 * time.Hour)), contract.At(time.Now().Add(-time.Hour))}
 	b.promote("2", nil)
-	if err := b.stage(nil); b.ends() != outcome.Expired {
+	if err := b.stage(nil); b.ends() != reason.Expired {
 		t.Errorf("%v", err)
 	}
 	b.answer = answer
 	b.hint(contract.Hint{Schema: contract.One, Version: "1", PromotedAt: old.PromotedAt, SeenAt: old.PromotedAt})
 	if err := b.stage(nil); outcome.Exit(err) != outcome.ExitFailed ||
-		!strings.Contains(err.Error(), string(outcome.Replay)) {
+		!strings.Contains(err.Error(), string(reason.Replay)) {
 		t.Errorf("older than what has expired: %v", err)
 	}
 	// seen.json is lost after a promote from the future was applied.
@@ -648,7 +649,7 @@ func TestWatermarks(t *testing.T) {
 	b.promote("3", nil)
 	for range 2 {
 		b.must(intake.Raise(b.state.Path(layout.Requested)))
-		if err := b.stage(nil); err == nil || !strings.Contains(err.Error(), string(outcome.Replay)) {
+		if err := b.stage(nil); err == nil || !strings.Contains(err.Error(), string(reason.Replay)) {
 			t.Errorf("%v", err)
 		}
 	}
@@ -676,7 +677,7 @@ func TestTrustExpires(t *testing.T) {
 	b.now, b.built = real, real.Add(-30*day)
 	b.must(os.WriteFile(b.root.TrustFile("edge", 1), b.document(1, at(-20*day), at(-day)), 0o644))
 	b.promote("1", nil)
-	if err := b.stage(nil); b.ends() != outcome.Expired || !strings.Contains(err.Error(), "trust document 1 expired") ||
+	if err := b.stage(nil); b.ends() != reason.Expired || !strings.Contains(err.Error(), "trust document 1 expired") ||
 		b.staged() != "" {
 		t.Errorf("%v", err)
 	}
@@ -697,7 +698,7 @@ func TestTrustExpires(t *testing.T) {
 			KeyIDs: []string{trust.KeyID(b.key.Public().(ed25519.PublicKey))}}}}}))
 	b.life = [2]contract.Time{at(-day), at(5 * day)}
 	b.promote("2", nil)
-	if err := b.stage(nil); b.ends() != outcome.Expired || b.staged() != "1" {
+	if err := b.stage(nil); b.ends() != reason.Expired || b.staged() != "1" {
 		t.Errorf("%v", err)
 	}
 	b.steps[4] = b.document(4, at(-time.Hour), at(30*day))
@@ -717,7 +718,7 @@ func TestWalkIsKilled(t *testing.T) {
 			"stable": {PromotedAt: far, Vouched: contract.Vouched{Trust: 1,
 				KeyIDs: []string{trust.KeyID(b.key.Public().(ed25519.PublicKey))}}}}}))
 		b.promote("1", nil)
-		if err := b.stage(nil); err == nil || !strings.Contains(err.Error(), string(outcome.Replay)) {
+		if err := b.stage(nil); err == nil || !strings.Contains(err.Error(), string(reason.Replay)) {
 			t.Fatalf("before the rotation: %v", err)
 		}
 		two := signed.Document(2, contract.At(time.Now()), other)

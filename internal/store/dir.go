@@ -71,7 +71,7 @@ func (d *dir) open(key string) (*os.File, fs.FileInfo, error) {
 }
 
 func openIn(root *os.Root, key string) (*os.File, fs.FileInfo, error) {
-	f, err := root.OpenFile(key, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	f, err := root.OpenFile(key, os.O_RDONLY|unix.O_NONBLOCK|durable.LargeFile, 0)
 	if err != nil {
 		return nil, nil, dirError(err)
 	}

@@ -33,8 +33,11 @@ const (
 const (
 	maxIdentity  = 64 << 10        // bytes of an identity file
 	maxAskedWait = 5 * time.Minute // of a Retry-After that is heeded
-	MaxWait      = time.Minute     // of a request that waits for the bell
 )
+
+// MaxWait is how long a request waits for the bell. A reverse proxy gives up an answer that takes too long: nginx and
+// the load balancers of AWS after 60 s.
+const MaxWait = 45 * time.Second
 
 // door is a door to somebody's bucket: it reads, and writes the box's heartbeat and, once, its keys.
 type door struct {
@@ -81,10 +84,14 @@ func newDoor(u *url.URL, id Identity) (Store, error) {
 			return nil, outcome.Config("%q holds no certificate", id(DoorCAFile))
 		}
 	}
+	transport, err := throughProxy(&http.Transport{DialContext: dial,
+		TLSClientConfig: config, TLSHandshakeTimeout: dialTimeout, ResponseHeaderTimeout: MaxWait + headerTimeout,
+		IdleConnTimeout: 2 * MaxWait, DisableCompression: true, MaxResponseHeaderBytes: 32 << 10}, id)
+	if err != nil {
+		return nil, err
+	}
 	d.client = &http.Client{
-		Transport: Patient{&http.Transport{DialContext: dial,
-			TLSClientConfig: config, TLSHandshakeTimeout: dialTimeout, ResponseHeaderTimeout: MaxWait + headerTimeout,
-			IdleConnTimeout: 2 * MaxWait, DisableCompression: true, MaxResponseHeaderBytes: 32 << 10}},
+		Transport: Patient{transport},
 		// a door sends nobody elsewhere
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
@@ -130,6 +137,9 @@ func (d *door) ask(ctx context.Context, method, key, query string, header map[st
 		r.Header.Set("Authorization", "Bearer "+d.token)
 	}
 	a, err := d.client.Do(r)
+	if fault := proxyFault(err); fault != nil {
+		return nil, fault
+	}
 	if err != nil {
 		var u *url.Error // names the URL, which the caller does as well
 		if errors.As(err, &u) {

@@ -32,7 +32,6 @@ const (
 	maxPage    = 8 << 20 // bytes of a part of a listing: 1,000 keys and what is told of them
 	maxPages   = 1 << 11 // of a listing. They may have fewer keys, or none
 	maxEntries = 1 << 20 // in a listing: ten for each box of a fleet of 100,000
-	maxSaid    = 300     // characters of what a server says of an error
 )
 
 // pages is a transport that ends a listing which has no end.
@@ -57,21 +56,14 @@ func (p pages) RoundTrip(r *http.Request) (*http.Response, error) {
 	return a, err
 }
 
-// probeKey is written by conditional writes before the first one that counts.
-const probeKey = "control/conditional-write-probe"
-
-// S3File is the name of the file, in AWS shared-credentials form, that a box reads
-// S3 with.
-const S3File = "s3"
-
 type s3 struct {
 	core   minio.Core
 	bucket string
 	prefix string // "" or ends in /
 	url    string
 
-	probing sync.Mutex // while it is found out; reads go on meanwhile
-	probed  bool       // the server honours conditional writes
+	credentials     *s3Credentials
+	ifNone, ifMatch headerTest
 
 	mu    sync.Mutex
 	skew  time.Duration
@@ -123,67 +115,27 @@ func newS3(u *url.URL, id Identity) (Store, error) {
 	transport.ResponseHeaderTimeout = headerTimeout
 	transport.DisableCompression = true // some MB could become some GB
 	transport.MaxIdleConns, transport.MaxIdleConnsPerHost = s3Connections, s3Connections
-	core, err := minio.NewCore(endpoint, &minio.Options{Creds: s3Credentials(id), Secure: secure, Region: q.Get("region"),
-		Transport: pages{Patient{transport}}, MaxRetries: s3Retries})
+	proxied, err := throughProxy(transport, id)
+	if err != nil {
+		return nil, err
+	}
+	provider := &s3Credentials{identity: id}
+	core, err := minio.NewCore(endpoint, &minio.Options{Creds: credentials.New(provider), Secure: secure,
+		Region: q.Get("region"), Transport: pages{paced{Patient{proxied}}}, MaxRetries: s3Retries})
 	if err != nil {
 		return nil, outcome.Config("SLUICE_STORE: %w", err)
 	}
-	return part{bucket: &s3{core: *core, bucket: u.Host, prefix: prefix, url: u.String()}}, nil
-}
-
-// s3Credentials looks, in this order, at the environment, the box's identity, the
-// shared file, and the instance's role.
-func s3Credentials(id Identity) *credentials.Credentials {
-	providers := []credentials.Provider{&credentials.EnvAWS{}}
-	if file := id(S3File); file != "" {
-		providers = append(providers, &credentials.FileAWSCredentials{Filename: file})
-	}
-	providers = append(providers, &credentials.FileAWSCredentials{}, &credentials.IAM{})
-	return credentials.NewChainCredentials(providers)
+	return part{bucket: &s3{core: *core, bucket: u.Host, prefix: prefix, url: u.String(), credentials: provider}}, nil
 }
 
 func (s *s3) String() string { return s.url }
-
-func (s *s3) fault(err error) error {
-	if errors.Is(err, context.Canceled) { // which is no fault of the store
-		return broken{outcome.Stopped}
-	}
-	if errors.Is(err, ErrTooLarge) {
-		return err
-	}
-	r := minio.ToErrorResponse(err)
-	switch {
-	case r.Code == "NoSuchKey" || r.Code == "NotFound" && r.StatusCode == http.StatusNotFound:
-		return fs.ErrNotExist
-	case r.StatusCode == http.StatusNotModified:
-		return ErrNotModified
-	case r.StatusCode == http.StatusRequestedRangeNotSatisfiable:
-		return ErrRange
-	case r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusConflict:
-		return ErrConflict
-	case r.StatusCode >= 400 && r.StatusCode < 500 && r.StatusCode != http.StatusTooManyRequests &&
-		r.StatusCode != http.StatusRequestTimeout:
-		err = fmt.Errorf("%w: %s (%d %s)", ErrDenied, line(r.Message), r.StatusCode, line(r.Code))
-		if id, cerr := s.core.GetCreds(); cerr == nil && id.AccessKeyID == "" {
-			err = fmt.Errorf("%w. No credentials were found: neither in the environment, nor in a file that this user can read",
-				err)
-		}
-		return err
-	}
-	return fmt.Errorf("%w: %s", ErrTransient, line(err.Error()))
-}
-
-// line returns what a server says as one short line: else it could print lines of its own at a terminal.
-func line(said string) string {
-	return fmt.Sprintf("%.*s", maxSaid, strings.Join(strings.Fields(strings.ToValidUTF8(said, "?")), " "))
-}
 
 func (s *s3) get(ctx context.Context, key string, opts minio.GetObjectOptions) (io.ReadCloser, minio.ObjectInfo,
 	http.Header, error) {
 	body, info, header, err := s.core.GetObject(ctx, s.bucket, s.prefix+key, opts)
 	s.note(header)
 	if err != nil {
-		return nil, info, header, s.fault(err)
+		return nil, info, header, s.fault(err, getObject, key)
 	}
 	return body, info, header, nil
 }
@@ -229,35 +181,30 @@ func (s *s3) Open(ctx context.Context, key string, offset int64) (*Stream, error
 }
 
 func (s *s3) Put(ctx context.Context, key string, body io.ReadSeeker, size int64, cond Condition) (string, error) {
-	if cond != (Condition{}) {
-		if err := s.probe(ctx); err != nil {
-			return "", err
-		}
+	form, err := s.require(ctx, cond)
+	if err != nil {
+		return "", err
 	}
-	return s.put(ctx, key, body, size, cond)
+	return s.put(ctx, key, body, size, cond, form)
 }
 
 // types are those of what a web server hands to browsers (sluice status -html).
 var types = map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
 	".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 
-func (s *s3) put(ctx context.Context, key string, body io.ReadSeeker, size int64, cond Condition) (string, error) {
+func (s *s3) put(ctx context.Context, key string, body io.ReadSeeker, size int64, cond Condition,
+	form etagForm) (string, error) {
 	// One request, whatever the size: a condition can't stand on the parts of an upload.
 	opts := minio.PutObjectOptions{DisableMultipart: true, ContentType: cmp.Or(types[path.Ext(key)],
 		"application/octet-stream")}
-	if cond.IfNone {
-		opts.SetMatchETagExcept("*")
-	}
-	if cond.IfMatch != "" {
-		opts.SetMatchETag(cond.IfMatch)
-	}
+	setCondition(&opts, cond, form)
 	sum, err := md5sum(body, size)
 	if err != nil {
 		return "", err
 	}
 	info, err := s.core.PutObject(ctx, s.bucket, s.prefix+key, body, size, sum, "", opts)
 	if err != nil {
-		err = s.fault(err)
+		err = s.fault(err, putObject, key)
 		if cond.IfMatch != "" && errors.Is(err, fs.ErrNotExist) {
 			err = ErrConflict // it was there when its ETag was read
 		}
@@ -281,34 +228,15 @@ func md5sum(body io.ReadSeeker, size int64) (string, error) {
 	return base64.StdEncoding.EncodeToString(sum.Sum(nil)), err
 }
 
-// probe finds out, once, whether the server honours conditional writes. One
-// that does not would let two operators overwrite each other without a word.
-func (s *s3) probe(ctx context.Context) error {
-	s.probing.Lock()
-	defer s.probing.Unlock()
-	if s.probed {
-		return nil
-	}
-	for range 2 { // the first may be the one that makes it
-		_, err := s.put(ctx, probeKey, strings.NewReader("x"), 1, Condition{IfNone: true})
-		if errors.Is(err, ErrConflict) {
-			s.probed = true
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return fmt.Errorf("%w: the server ignores If-None-Match, so a promote could overwrite another one unseen: use a "+
-		"server with conditional writes", ErrDenied)
-}
-
 func (s *s3) Delete(ctx context.Context, key string) error {
 	err := s.core.Client.RemoveObject(ctx, s.bucket, s.prefix+key, minio.RemoveObjectOptions{})
-	if err == nil || IsNotExist(s.fault(err)) {
+	if err == nil {
 		return nil
 	}
-	return s.fault(err)
+	if err := s.fault(err, deleteObject, key); !IsNotExist(err) {
+		return err
+	}
+	return nil
 }
 
 func (s *s3) Entries(ctx context.Context, prefix string, found func(Entry)) error {
@@ -320,12 +248,12 @@ func (s *s3) Entries(ctx context.Context, prefix string, found func(Entry)) erro
 			return fmt.Errorf("%w: over %d objects", ErrTooLarge, maxEntries)
 		}
 		if o.Err != nil {
-			return s.fault(o.Err)
+			return s.fault(o.Err, listBucket, prefix)
 		}
 		found(Entry{strings.TrimPrefix(o.Key, s.prefix), o.ETag, o.LastModified})
 	}
 	if ctx.Err() != nil { // the iterator ends without an error if it is stopped between two pages
-		return s.fault(ctx.Err())
+		return s.fault(ctx.Err(), listBucket, prefix)
 	}
 	return nil
 }

@@ -135,12 +135,18 @@ func Credentials(name string) string {
 	return filepath.Join(dir, "identity_"+name)
 }
 
-// IdentityIn is what systemd has handed to this program; by hand, the folder itself.
+// IdentityIn is what systemd has handed to this program; by hand, the folder itself. A program that can look into the
+// folder takes from there what it was not handed: its credentials may be those of a CI runner, whose job it is.
 func IdentityIn(folder string) Identity {
-	if os.Getenv("CREDENTIALS_DIRECTORY") != "" {
-		return Credentials
+	return func(name string) string {
+		handed, own := Credentials(name), filepath.Join(folder, name)
+		_, handedErr := os.Stat(handed)
+		_, ownErr := os.Stat(own)
+		if handedErr == nil || handed != "" && errors.Is(ownErr, fs.ErrPermission) {
+			return handed
+		}
+		return own
 	}
-	return func(name string) string { return filepath.Join(folder, name) }
 }
 
 // Kinds is how a store's URL may look.

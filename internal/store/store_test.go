@@ -5,22 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"golang.org/x/sys/unix"
 
 	"sluice/internal/store"
@@ -48,11 +43,15 @@ func TestSuite(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T) store.Store{
 		"dir":              dir,
 		"prefix of dir":    func(t *testing.T) store.Store { return part(t, dir(t)) },
-		"s3":               func(t *testing.T) store.Store { return openS3(t, startS3(t), "") },
-		"s3 with a prefix": func(t *testing.T) store.Store { return openS3(t, startS3(t), "/a/b") },
-		"prefix of s3":     func(t *testing.T) store.Store { return part(t, openS3(t, startS3(t), "")) },
+		"s3":               func(t *testing.T) store.Store { return openS3(t, startS3(t).Address, "") },
+		"s3 with a prefix": func(t *testing.T) store.Store { return openS3(t, startS3(t).Address, "/a/b") },
+		"prefix of s3":     func(t *testing.T) store.Store { return part(t, openS3(t, startS3(t).Address, "")) },
+		"s3 that wants ETags unquoted": func(t *testing.T) store.Store {
+			return openS3(t, startS3(t).With(t, bucket.UnquotedETags), "")
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := open(t)
 			suite.Reads(t, s, s)
 			suite.Writes(t, s)
@@ -62,11 +61,10 @@ func TestSuite(t *testing.T) {
 
 // What goes wrong on the way to an S3 server.
 func TestFaultsOfS3(t *testing.T) {
-	address := startS3(t)
+	address := startS3(t).Address
 	direct := openS3(t, address, "")
 	wire := suite.NewWire(t, &url.URL{Scheme: "http", Host: address}, nil, nil)
-	through, err := store.Open(strings.Replace(direct.String(), url.QueryEscape("http://"+address),
-		url.QueryEscape(wire.URL), 1))
+	through, err := store.Open(strings.Replace(direct.String(), "http://"+address, wire.URL, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +91,7 @@ func (c cut) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, struct{ io.
 
 // An upload that breaks off leaves nothing that has its name.
 func TestBrokenUpload(t *testing.T) {
-	address := startS3(t)
+	address := startS3(t).Address
 	direct := openS3(t, address, "")
 	front := httptest.NewTLSServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(&url.URL{Scheme: "http", Host: address})
@@ -103,8 +101,7 @@ func TestBrokenUpload(t *testing.T) {
 	usual := http.DefaultTransport
 	defer func() { http.DefaultTransport = usual }()
 	http.DefaultTransport = front.Client().Transport
-	s, err := store.Open(strings.Replace(direct.String(), url.QueryEscape("http://"+address),
-		url.QueryEscape(front.URL), 1))
+	s, err := store.Open(strings.Replace(direct.String(), "http://"+address, front.URL, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,131 +160,28 @@ func TestPrefixIsAWall(t *testing.T) {
 	}
 }
 
-var (
-	s3once sync.Once
-	s3addr string
-	s3err  error
-)
-
-// startS3 starts versitygw once for the package.
-func startS3(t *testing.T) string {
-	t.Helper()
-	gw := os.Getenv("VERSITYGW")
-	if gw == "" {
-		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")
-	}
-	s3once.Do(func() {
-		dir, err := os.MkdirTemp("", "sluice-s3-")
-		if err != nil {
-			s3err = err
-			return
-		}
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			s3err = err
-			return
-		}
-		s3addr = l.Addr().String()
-		l.Close()
-		cmd := exec.Command(gw, "--access", "operator", "--secret", "operator-secret", "--port", s3addr, "posix", dir)
-		if s3err = cmd.Start(); s3err != nil {
-			return
-		}
-		stop = func() { _ = cmd.Process.Kill(); _ = cmd.Wait(); os.RemoveAll(dir) }
-		for end := time.Now().Add(5 * time.Minute); time.Now().Before(end); {
-			c, err := net.Dial("tcp", s3addr)
-			if s3err = err; err == nil {
-				c.Close()
-				break
-			}
-			time.Sleep(50 * time.Millisecond) // it is starting
-		}
-	})
-	if s3err != nil {
-		t.Fatal(s3err)
-	}
-	return s3addr
-}
-
-var stop = func() {}
-
 func TestMain(m *testing.M) {
-	os.Setenv("AWS_ACCESS_KEY_ID", "operator")
-	os.Setenv("AWS_SECRET_ACCESS_KEY", "operator-secret")
-	code := m.Run()
-	stop()
-	os.Exit(code)
+	os.Setenv("AWS_ACCESS_KEY_ID", bucket.Owner)
+	os.Setenv("AWS_SECRET_ACCESS_KEY", bucket.Secret(bucket.Owner))
+	os.Exit(m.Run())
 }
 
-var buckets int
-
-func openS3(t *testing.T, addr, prefix string) store.Store {
+// startS3 starts a real S3 server with the empty bucket "fleet".
+func startS3(t *testing.T, users ...string) bucket.Server {
 	t.Helper()
-	buckets++
-	bucket := fmt.Sprintf("bucket-%d", buckets)
-	s, err := store.Open("s3://" + bucket + prefix + "?region=us-east-1&endpoint=" + url.QueryEscape("http://"+addr))
+	server := bucket.Serve(t, t.TempDir(), users...)
+	server.Make(t, "fleet")
+	return server
+}
+
+// openS3 opens that bucket, or a prefix in it, as a new process would.
+func openS3(t *testing.T, address, prefix string) store.Store {
+	t.Helper()
+	s, err := store.Open(bucket.URL("fleet"+prefix, address))
 	if err != nil {
-		t.Fatal(err)
-	}
-	client, err := minio.New(addr, &minio.Options{Creds: credentials.NewStaticV4("operator", "operator-secret", "")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := client.MakeBucket(context.Background(), bucket, minio.MakeBucketOptions{Region: "us-east-1"}); err != nil {
 		t.Fatal(err)
 	}
 	return s
-}
-
-// A server that ignores conditions is found out before the first write that
-// counts. versitygw honours them, so this one is made up: it takes every PUT.
-func TestServerWithoutConditions(t *testing.T) {
-	var written []string
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	go func() {
-		_ = http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodPut {
-				written = append(written, r.URL.Path)
-			}
-			w.Header().Set("ETag", `"0"`)
-		}))
-	}()
-	s, err := store.Open("s3://bucket?region=us-east-1&endpoint=http://" + l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := store.PutBytes(context.Background(), s, "control/x.json", []byte("a"),
-		store.Condition{IfNone: true}); !errors.Is(err, store.ErrDenied) || !strings.Contains(err.Error(), "If-None-Match") {
-		t.Errorf("got %v", err)
-	}
-	if slices.ContainsFunc(written, func(p string) bool { return strings.HasSuffix(p, "x.json") }) {
-		t.Errorf("it was written all the same: %v", written)
-	}
-}
-
-// Whoever can't read his credentials, such as those of root, hears that there are none.
-func TestNoCredentials(t *testing.T) {
-	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"} {
-		t.Setenv(name, "")
-	}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(http.StatusForbidden)
-	}))
-	defer server.Close()
-	t.Setenv("HOME", t.TempDir())
-	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", server.URL) // and not those of this machine
-	s, err := store.Open("s3://bucket?region=us-east-1&endpoint=" + server.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Get(t.Context(), "control/serial", 10, ""); !errors.Is(err, store.ErrDenied) ||
-		!strings.Contains(err.Error(), "No credentials were found") {
-		t.Error(err)
-	}
 }
 
 // A store that is away is transient, and no error holds a secret.

@@ -1,6 +1,7 @@
 package systemd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,20 +23,27 @@ import (
 
 // Live is the manager of the running system.
 type Live struct {
-	// Bus: over the system bus, on which everybody may ask it. Root has the manager's private
-	// socket, which needs no D-Bus daemon, and is there before sysinit.target.
+	// Bus: over the system bus, on which everybody may ask it. Otherwise over privateSocket.
 	Bus bool
+
+	everything bool // all signals are heard, and file descriptors can be passed
 
 	mu   sync.Mutex
 	conn *sd.Conn
 }
 
 func (l *Live) connect(ctx context.Context) (*sd.Conn, error) {
-	if l.Bus {
+	switch {
+	case l.Bus:
 		return sd.NewSystemConnectionContext(ctx)
+	case l.everything:
+		return connectPrivate(dialAll)
 	}
-	return sd.NewSystemdConnectionContext(ctx)
+	return connectPrivate(dialJobs)
 }
+
+// unfiltered returns another way to the same manager, which can do all that D-Bus can.
+func (l *Live) unfiltered() *Live { return &Live{Bus: l.Bus, everything: true} }
 
 // The journal may take so long for each answer: a busy box is slow, and the build that
 // failed is still in place.
@@ -135,12 +143,21 @@ func (l *Live) Unit(ctx context.Context, name string) (Unit, error) {
 		ExitStatus: int(get[int32](p, "ExecMainStatus")), Result: get[string](p, "Result"), Type: get[string](p, "Type"),
 		NeedReload: get[bool](p, "NeedDaemonReload"), TimeoutStop: microseconds(get[uint64](p, "TimeoutStopUSec")),
 		InvocationID: fmt.Sprintf("%x", get[[]byte](p, "InvocationID"))}
+	u.InactiveExit = get[uint64](p, "InactiveExitTimestampMonotonic")
+	u.RemainAfterExit = get[bool](p, "RemainAfterExit")
+	u.ExitType = get[string](p, "ExitType")
 	if job := get[[]any](p, "Job"); len(job) > 0 {
 		u.HasJob = job[0] != uint32(0)
 	}
 	if starts := get[[][]any](p, "ExecStart"); len(starts) > 0 && len(starts[0]) > 0 {
 		u.Exec, _ = starts[0][0].(string)
 	}
+	for _, pre := range commandExits(p, execStartPre) {
+		if u.PreStatus == 0 {
+			u.PreCode, u.PreStatus = pre.Code, pre.Status
+		}
+	}
+	u.Culprit = culprit(p, u)
 	return u, nil
 }
 
@@ -217,15 +234,6 @@ func (l *Live) States(ctx context.Context, names []string) (map[string]string, e
 // A jobCall is a method of sd.Conn that queues a job.
 type jobCall func(c *sd.Conn, ctx context.Context, name, mode string, ch chan<- string) (int, error)
 
-// job queues one job and waits for it.
-func (l *Live) job(ctx context.Context, op, unit string, call jobCall) (string, error) {
-	result, err := l.queue(ctx, op, unit, call)
-	if err != nil {
-		return "", err
-	}
-	return l.end(ctx, op, unit, result)
-}
-
 func (l *Live) queue(ctx context.Context, op, unit string, call jobCall) (<-chan string, error) {
 	result := make(chan string, 1) // buffered: go-systemd sends while it holds its lock
 	err := l.talk(ctx, func(c *sd.Conn) error {
@@ -291,15 +299,16 @@ func (l *Live) await(ctx context.Context, unit string, result <-chan string) (st
 
 // Start starts a unit.
 func (l *Live) Start(ctx context.Context, unit string) error {
-	job, err := l.job(ctx, "start", unit, (*sd.Conn).StartUnitContext)
+	result, err := l.queue(ctx, "start", unit, (*sd.Conn).StartUnitContext)
+	job := ""
+	if err == nil {
+		job, err = l.end(ctx, "start", unit, result)
+	}
 	return Done("starting", unit, job, err)
 }
 
 // Stop stops a unit.
-func (l *Live) Stop(ctx context.Context, unit string) error {
-	job, err := l.job(ctx, "stop", unit, (*sd.Conn).StopUnitContext)
-	return Done("stopping", unit, job, err)
-}
+func (l *Live) Stop(ctx context.Context, unit string) error { return l.stopAll(ctx, []string{unit}) }
 
 // Restart restarts units.
 func (l *Live) Restart(ctx context.Context, units []string) (map[string]string, error) {
@@ -336,19 +345,29 @@ func (l *Live) together(ctx context.Context, op string, units []string, call job
 }
 
 // stopAll stops units together.
+//
+// A socket with a waiting client, or a timer, replaces the stop job with a start job. That is no failure once the unit
+// is down: a Barrier may hold that start back, and to stop it again would only use up the socket's TriggerLimitBurst=.
 func (l *Live) stopAll(ctx context.Context, units []string) error {
-	results := map[string]<-chan string{}
-	for _, u := range units {
-		var err error
-		if results[u], err = l.queue(ctx, "stop", u, (*sd.Conn).StopUnitContext); err != nil {
+	for len(units) > 0 {
+		jobs, err := l.together(ctx, "stop", units, (*sd.Conn).StopUnitContext)
+		if err != nil {
 			return err
 		}
-	}
-	for _, u := range units {
-		job, err := l.end(ctx, "stop", u, results[u])
-		if err := Done("stopping", u, job, err); err != nil {
-			return err
+		var still []string
+		for _, name := range units {
+			if jobs[name] == JobDone {
+				continue
+			}
+			u, err := l.Unit(ctx, name)
+			if err != nil || jobs[name] != jobCanceled {
+				return Done("stopping", name, jobs[name], err)
+			}
+			if u.ActiveState != "inactive" && u.ActiveState != "failed" && !strings.HasPrefix(u.SubState, "auto-restart") {
+				still = append(still, name)
+			}
 		}
+		units = still
 	}
 	return nil
 }
@@ -377,16 +396,15 @@ func (l *Live) Run(ctx context.Context, cmd Command) (Output, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout+stopTime+awayFor)
 	defer cancel()
+	if err := l.stopAll(ctx, cmd.Stops); err != nil {
+		return Output{Status: -1}, err
+	}
+	// The manager gets only the end to write to: SELinux does not let it read the pipe of a service.
 	r, w, err := os.Pipe()
 	if err != nil {
 		return Output{}, err
 	}
 	defer r.Close()
-	in, begin, err := os.Pipe()
-	if err != nil {
-		return Output{}, errors.Join(err, w.Close())
-	}
-	defer begin.Close()
 	var unit string
 	argv := append([]string{path}, cmd.Argv[1:]...)
 	props := append([]sd.Property{
@@ -399,8 +417,8 @@ func (l *Live) Run(ctx context.Context, cmd Command) (Output, error) {
 	}, sandbox(cmd.Profile)...)
 	if cmd.Profile == Keeper {
 		// While it starts, whatever comes after it can't: not by its socket, its timer or a person either.
-		props = append(props, prop("StandardInputFileDescriptor", dbus.UnixFD(in.Fd())), prop("Before", cmd.Stops),
-			prop("ReadWritePaths", cmd.Writes))
+		props = append(props, prop("Before", cmd.Stops), prop("ReadWritePaths", cmd.Writes))
+		cmd.Input = Go + "\n"
 		if len(cmd.Stops) == 0 { // the service that is copied is at work, and comes first
 			props = append(props, prop("CPUWeight", uint64(10)), prop("IOWeight", uint64(10)))
 		}
@@ -408,15 +426,18 @@ func (l *Live) Run(ctx context.Context, cmd Command) (Output, error) {
 	if cmd.Input != "" {
 		props = append(props, prop("StandardInput", "data"), prop("StandardInputData", []byte(cmd.Input)))
 	}
-	result := make(chan string, 1)
-	err = l.talk(ctx, func(c *sd.Conn) error {
+	result, starter := make(chan string, 1), l.unfiltered()
+	defer starter.Close()
+	err = starter.talk(ctx, func(c *sd.Conn) error {
 		// A name for each try: the first may be there although its answer was lost.
 		unit = fmt.Sprintf("sluice-run-%d-%d.service", os.Getpid(), runs.Add(1))
 		_, err := c.StartTransientUnitContext(ctx, unit, "fail", props, result)
 		return err
 	})
 	w.Close() // ours; the command has its own
-	in.Close()
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("the service manager has not started it in time, the box may be overloaded: %w", err)
+	}
 	if err != nil {
 		return Output{}, fmt.Errorf("running %q: %w", cmd.Argv[0], err)
 	}
@@ -430,13 +451,6 @@ func (l *Live) Run(ctx context.Context, cmd Command) (Output, error) {
 		}
 		text <- string(kept)
 	}()
-	if cmd.Profile == Keeper {
-		if err := l.stopAll(ctx, cmd.Stops); err != nil {
-			_ = l.Stop(context.WithoutCancel(ctx), unit)
-			return Output{Status: -1}, err
-		}
-		_, _ = begin.WriteString(Go + "\n") // if it has died, that is seen below
-	}
 	out := Output{Status: -1}
 	jobs, lost := make(chan string, 1), make(chan error, 1)
 	go func() {
@@ -454,7 +468,7 @@ func (l *Live) Run(ctx context.Context, cmd Command) (Output, error) {
 		ended, job = "it would not stop printing", "flood"
 		_ = l.Stop(ctx, unit)
 	case err := <-lost:
-		_ = l.Stop(context.WithoutCancel(ctx), unit)
+		l.abandon(ctx, unit)
 		return out, err
 	}
 	out.Text = <-text
@@ -473,12 +487,23 @@ func (l *Live) Run(ctx context.Context, cmd Command) (Output, error) {
 		return out, nil
 	case job != "flood" && u.Result == "exit-code":
 		out.Status = u.ExitStatus
+		if failure := l.SetupFailure(ctx, u); len(failure.Said) > 0 { // else the command itself has chosen the status
+			out.Ended = failure.String()
+		}
 		return out, nil
 	case u.Result == "timeout" || job == "timeout":
 		ended = fmt.Sprintf("it did not end in %s", cmd.Timeout)
+		out.TimedOut = true
 	}
 	out.Ended = ended
 	return out, nil
+}
+
+// abandon ends the unit of a command whose result nobody will look at. It would stay as a failed one otherwise.
+func (l *Live) abandon(ctx context.Context, unit string) {
+	ctx = context.WithoutCancel(ctx)
+	_ = l.Stop(ctx, unit)
+	_ = l.ResetFailed(ctx, unit)
 }
 
 // find is exec.LookPath for a program that the manager, and not this process,
@@ -565,7 +590,7 @@ const maxSeen = 4096
 // Watch wakes its reader at every change of the properties of a unit that is ours.
 func (l *Live) Watch(ctx context.Context, ours func(unit string) bool) (<-chan struct{}, func()) {
 	wake := make(chan struct{}, 1)
-	c, err := l.connect(ctx)
+	c, err := l.unfiltered().connect(ctx)
 	if err != nil {
 		return wake, func() {} // the reader has a clock of its own
 	}
@@ -610,24 +635,32 @@ func (l *Live) Watch(ctx context.Context, ours func(unit string) bool) (<-chan s
 // printed last, so journald catches up first.
 func (l *Live) Tail(ctx context.Context, u Unit, n int) (string, error) {
 	_, behind := journalctl(ctx, "--sync")
-	for _, match := range [][]string{
+	if u.InvocationID != "" {
 		// journald finds no invocation for a process that is dead by then.
-		{"_SYSTEMD_INVOCATION_ID=" + u.InvocationID, "+", "_SYSTEMD_UNIT=" + u.Name, "_PID=" + strconv.Itoa(u.LastPID)},
-		// A process that the manager has restarted may have said nothing yet: those before it did.
-		{"_SYSTEMD_UNIT=" + u.Name, fmt.Sprintf("--since=@%d.%06d", u.Began/1e6, u.Began%1e6)},
-	} {
-		if match[0] == "_SYSTEMD_INVOCATION_ID=" { // of no certain life
-			continue
-		}
-		out, err := journalctl(ctx, append([]string{"-q", "--no-pager", "-o", "cat", "-n", strconv.Itoa(n)}, match...)...)
-		if err != nil {
-			return "", err
-		}
-		if out = strings.TrimSpace(out); out != "" {
-			return out, nil
+		out, err := lastLines(ctx, n, "_SYSTEMD_INVOCATION_ID="+u.InvocationID, "+", "_SYSTEMD_UNIT="+u.Name,
+			"_PID="+strconv.Itoa(u.LastPID))
+		if err != nil || out != "" {
+			return out, err
 		}
 	}
-	return "", behind
+	// A process that the manager has restarted may have said nothing yet: those before it did. With --since, -n means the
+	// first entries unless the order is reversed. So this only counts them.
+	entries, err := journalctl(ctx, "-q", "--no-pager", "-o", "cat", "--output-fields=_TRANSPORT", "--reverse", "-n",
+		strconv.Itoa(n), fmt.Sprintf("--since=@%d.%06d", u.Began/1e6, u.Began%1e6), "_SYSTEMD_UNIT="+u.Name)
+	if err != nil || entries == "" {
+		return "", cmp.Or(err, behind)
+	}
+	return lastLines(ctx, strings.Count(entries, "\n"), "_SYSTEMD_UNIT="+u.Name)
+}
+
+// lastLines returns the last n entries that match, or fewer if they are long: a flood is cut at its end.
+func lastLines(ctx context.Context, n int, match ...string) (string, error) {
+	for ; ; n /= 2 {
+		out, err := journalctl(ctx, append([]string{"-q", "--no-pager", "-o", "cat", "-n", strconv.Itoa(n)}, match...)...)
+		if err != nil || len(out) < maxTail || n <= 1 {
+			return strings.TrimSpace(out), err
+		}
+	}
 }
 
 // journalctl returns what it prints, or why it can't, within tailTime.

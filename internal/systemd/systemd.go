@@ -29,13 +29,16 @@ type Unit struct {
 	MainPID       int    // 0: it has ended
 	LastPID       int    // of the main process, also once it has ended
 	ActiveEnter   uint64 // µs, monotonic
-	Began         uint64 // µs, of the clock: when it was last started, by whoever; the manager's own restarts don't count
+	Began         uint64 // µs, of the clock: when it was last started, also by Restart=
+	InactiveExit  uint64 // µs, monotonic: the same moment
 	Left          uint64 // µs, monotonic: when it last became inactive; 0: not since it was loaded
 	MainStart     uint64 // µs, monotonic: when the main process started
 	MainExit      uint64 // µs, monotonic: when it ended; 0: it runs
 	ActiveExit    uint64 // µs, monotonic: when the unit last left the state active
 	ExitCode      int    // of the main process: si_code; 0: it runs, or never ran
 	ExitStatus    int
+	PreCode       int // the same of the first ExecStartPre= that has not ended with 0
+	PreStatus     int
 	Result        string
 	Type          string
 	NeedReload    bool
@@ -47,7 +50,14 @@ type Unit struct {
 	State         []string // what StateDirectory= says
 	DynamicUser   bool
 	Unmet         bool // the last start was skipped: a condition of the unit was not met
+
+	RemainAfterExit bool
+	ExitType        string
+	Culprit         CommandExit // the zero value: none
 }
+
+// AnyState has Units find all units that the manager has loaded.
+var AnyState = []string{"active", "activating", "reloading", "deactivating", "inactive", "failed"}
 
 // Active reports whether the unit is up, or a oneshot that did its work.
 func (u Unit) Active() bool { return u.ActiveState == "active" || u.ActiveState == "reloading" }
@@ -71,15 +81,15 @@ func (u Unit) Misconfigured() bool {
 // host is missing: it may work later.
 func (u Unit) Missing() bool { return u.ExitCode == cldExited && u.ExitStatus == outcome.ExitDeferred }
 
-// Ended says how the main process ended.
+// Ended says how the main process ended, or the other command that has made the service fail.
 func (u Unit) Ended() string {
 	switch {
 	case u.Misconfigured():
 		return fmt.Sprintf("it exited %d: its configuration is wrong", outcome.ExitConfig)
-	case u.ExitCode == cldExited:
-		return fmt.Sprintf("it ended with exit status %d (%s)", u.ExitStatus, u.Result)
+	case u.Culprit.Directive != "":
+		return fmt.Sprintf("its %s= %s (%s)", u.Culprit.Directive, howEnded(u.Culprit.Code, u.Culprit.Status), u.Result)
 	case u.ExitCode != 0:
-		return fmt.Sprintf("it was ended by signal %d (%s)", u.ExitStatus, u.Result)
+		return fmt.Sprintf("it %s (%s)", howEnded(u.ExitCode, u.ExitStatus), u.Result)
 	case u.NRestarts > 0:
 		return "it ended, and was started again"
 	}
@@ -101,6 +111,7 @@ const (
 	JobDone       = "done"
 	JobTimeout    = "timeout"
 	JobDependency = "dependency"
+	jobCanceled   = "canceled" // another job has replaced it
 )
 
 // A Profile is how far a command that the manager runs for us may reach.
@@ -123,20 +134,22 @@ type Command struct {
 	Timeout time.Duration
 	Output  int // bytes of both streams that are kept
 
-	// Of profile Keeper: the folders, and services that are stopped while it runs. Whoever wants to start one
-	// meanwhile, as their socket, waits until it has ended. It reads the line Go once they are stopped.
+	// Of profile Keeper: the folders, and services that are stopped before it begins. A Barrier must keep them from
+	// starting until then. From then on, whoever wants to start one, as their socket, waits until it has ended.
 	Writes []string
 	Stops  []string
 }
 
-// Go is what a command of profile Keeper reads when it may begin. Without it, whoever runs it has died.
+// Go is what a command of profile Keeper reads when it may begin. It may be run by the apply of a235723, which stops
+// the services only after it has started the command.
 const Go = "go"
 
 // An Output is how a command ended.
 type Output struct {
-	Text   string // the first bytes of both streams
-	Status int    // exit status; -1 if it did not exit by itself
-	Ended  string // in words, if it did not exit by itself
+	Text     string // the first bytes of both streams
+	Status   int    // exit status; -1 if it did not exit by itself
+	Ended    string // in words, if it did not exit by itself, or could not start
+	TimedOut bool
 }
 
 // Err says how a command failed, with what it printed; nil if it did not.
@@ -144,15 +157,24 @@ func (o Output) Err() error {
 	if o.Status == 0 && o.Ended == "" {
 		return nil
 	}
-	text := fmt.Sprintf("exit status %d", o.Status)
+	text := "exit status " + StatusText(o.Status)
 	if o.Ended != "" {
 		text += ", " + o.Ended
 	}
 	if said := strings.Join(strings.Fields(o.Text), " "); said != "" {
 		text += ": " + said
 	}
+	if o.TimedOut {
+		return timeout(text)
+	}
 	return errors.New(text)
 }
+
+// A timeout is the error of a command that did not end in time.
+type timeout string
+
+func (t timeout) Error() string { return string(t) }
+func (timeout) Timeout() bool   { return true }
 
 // RunPattern matches the units that Run makes.
 const RunPattern = "sluice-run-*.service"
@@ -181,6 +203,7 @@ type Manager interface {
 	// Reread has units that run read their files anew (ExecReload=), and starts the others.
 	Reread(ctx context.Context, units []string) (jobs map[string]string, err error)
 	Run(ctx context.Context, c Command) (Output, error)
+	Raise(ctx context.Context, b Barrier) error
 	// Units returns the units of a pattern that are in one of the states.
 	Units(ctx context.Context, pattern string, states ...string) ([]string, error)
 	// States returns a few words for each unit, which change when its state does. It costs much
@@ -190,8 +213,12 @@ type Manager interface {
 	// properties to know what. stop ends it.
 	Watch(ctx context.Context, ours func(unit string) bool) (wake <-chan struct{}, stop func())
 	// Tail returns the last n lines that a unit logged in the life that u shows, or, without an
-	// InvocationID, since somebody has started it; "" if it logged nothing.
+	// InvocationID, since u.Began; "" if it logged nothing.
 	Tail(ctx context.Context, u Unit, n int) (string, error)
+	// LoggedEnding says what the manager has logged of the end of the life that u shows.
+	LoggedEnding(ctx context.Context, u Unit) Ending
+	// SetupFailure says why the manager could not start the program in the life that u shows.
+	SetupFailure(ctx context.Context, u Unit) SetupFailure
 	Close()
 }
 

@@ -3,12 +3,14 @@ package systemd
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // CheckVersion runs the version command of a build whose files are in dir. The command must print the
@@ -21,16 +23,26 @@ func CheckVersion(ctx context.Context, manager Manager, m contract.Manifest, dir
 	argv := append([]string{filepath.Join(dir, filepath.FromSlash(m.VersionCommand[0]))}, m.VersionCommand[1:]...)
 	out, err := manager.Run(ctx, Command{Argv: argv, Profile: Isolated, Timeout: versionTime, Output: VersionOutput})
 	if err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
-	if err := out.Err(); err != nil {
-		return outcome.Refuse(outcome.VersionLie, "%q: %w", strings.Join(m.VersionCommand, " "), err)
-	}
-	if !HasWord(out.Text, want) {
-		return outcome.Refuse(outcome.VersionLie, "%q does not print %q: %q", strings.Join(m.VersionCommand, " "), want,
-			contract.Clip(out.Text))
+	if out.Err() != nil || !HasWord(out.Text, want) {
+		return outcome.Refuse(reason.VersionLie, "%w", &VersionError{strings.Join(m.VersionCommand, " "), want, out})
 	}
 	return nil
+}
+
+// A VersionError says that a version command has failed, or has printed another version.
+type VersionError struct {
+	Command string
+	Want    string
+	Output  Output
+}
+
+func (e *VersionError) Error() string {
+	if err := e.Output.Err(); err != nil {
+		return fmt.Sprintf("%q: %s", e.Command, err)
+	}
+	return fmt.Sprintf("%q does not print %q: %q", e.Command, e.Want, contract.Clip(e.Output.Text))
 }
 
 const (

@@ -5,6 +5,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // Boxes checks the list of accepted boxes. Whoever may promote everything may decide which
@@ -39,7 +40,7 @@ func (s Set) Enrolment(data []byte, label contract.Label) (contract.Enrolment, e
 		return b, documentError(err)
 	}
 	if b.Payload.Label != label {
-		return b, outcome.Refuse(outcome.BadSignature, "it is the enrolment of box %q, not of %q", b.Payload.Label, label)
+		return b, outcome.Refuse(reason.BadSignature, "it is the enrolment of box %q, not of %q", b.Payload.Label, label)
 	}
 	return b, s.here(b.Deployment)
 }
@@ -58,9 +59,9 @@ func Heartbeat(data []byte, id contract.DeploymentID, label contract.Label, key 
 	case err != nil: // no bundle: it is for `sluice status` to say whose mistake that is
 		return contract.Heartbeat{}, err
 	case h.Label != label:
-		return h, outcome.Refuse(outcome.BadSignature, "it is the heartbeat of box %q, not of %q", h.Label, label)
+		return h, outcome.Refuse(reason.BadSignature, "it is the heartbeat of box %q, not of %q", h.Label, label)
 	case h.Deployment != id:
-		return h, outcome.Refuse(outcome.WrongDeployment, "it is of deployment %s, not of %s", h.Deployment, id)
+		return h, outcome.Refuse(reason.WrongDeployment, "it is of deployment %s, not of %s", h.Deployment, id)
 	}
 	return h, nil
 }
@@ -79,7 +80,7 @@ func said(l contract.Ladder, data []byte, label contract.Label, key ed25519.Publ
 	}
 	signers, err := family{map[string]ed25519.PublicKey{KeyID(key): key}, 1}.signers(l, e)
 	if err == nil && len(signers) == 0 {
-		err = outcome.Refuse(outcome.BadSignature, "the key of box %s has not signed it", label)
+		err = outcome.Refuse(reason.BadSignature, "the key of box %s has not signed it", label)
 	}
 	return e.Payload, err
 }

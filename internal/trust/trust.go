@@ -16,6 +16,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // KeyID is the hex SHA-256 of the 32 raw bytes of a public key.
@@ -83,16 +84,16 @@ func newSet(t contract.Trust) (Set, error) {
 func (s Set) verify(l, of contract.Ladder, e contract.Envelope) ([]string, error) {
 	f, known := s.families[of]
 	if !known {
-		return nil, outcome.Refuse(outcome.BadSignature, "trust document %d names no keys for %s documents", s.Number, of)
+		return nil, outcome.Refuse(reason.BadSignature, "trust document %d names no keys for %s documents", s.Number, of)
 	}
 	ids, err := f.signers(l, e)
 	switch {
 	case err != nil:
 	case len(ids) == 0:
-		err = outcome.Refuse(outcome.BadSignature,
+		err = outcome.Refuse(reason.BadSignature,
 			"none of the keys that trust document %d names for %s documents has signed it", s.Number, of)
 	case len(ids) < f.threshold:
-		err = outcome.Refuse(outcome.BadSignature, "%d of the keys that trust document %d names for %s documents have "+
+		err = outcome.Refuse(reason.BadSignature, "%d of the keys that trust document %d names for %s documents have "+
 			"signed it, and %d must", len(ids), s.Number, of, f.threshold)
 	}
 	return ids, err
@@ -101,7 +102,7 @@ func (s Set) verify(l, of contract.Ladder, e contract.Envelope) ([]string, error
 // signers returns the ids of the keys of f that signed a document of ladder l.
 func (f family) signers(l contract.Ladder, e contract.Envelope) ([]string, error) {
 	if want := contract.PayloadType(l); e.PayloadType != want {
-		return nil, outcome.Refuse(outcome.BadSignature, "the envelope carries %q, not %q", e.PayloadType, want)
+		return nil, outcome.Refuse(reason.BadSignature, "the envelope carries %q, not %q", e.PayloadType, want)
 	}
 	ids := []string{}
 	for _, sig := range f.counting(e) {
@@ -220,10 +221,10 @@ func (s Set) Pointer(data []byte, c contract.Component, ch contract.Channel) (Po
 		return Pointer{}, err
 	}
 	if p.Component != c {
-		return Pointer{}, outcome.Refuse(outcome.WrongComponent, "the pointer is for %q, not for %q", p.Component, c)
+		return Pointer{}, outcome.Refuse(reason.WrongComponent, "the pointer is for %q, not for %q", p.Component, c)
 	}
 	if p.Channel != ch {
-		return Pointer{}, outcome.Refuse(outcome.WrongChannel, "the pointer is for channel %q, not for %q", p.Channel, ch)
+		return Pointer{}, outcome.Refuse(reason.WrongChannel, "the pointer is for channel %q, not for %q", p.Channel, ch)
 	}
 	return Pointer{p, contract.Vouched{Trust: s.Number, KeyIDs: ids}}, nil
 }
@@ -231,7 +232,7 @@ func (s Set) Pointer(data []byte, c contract.Component, ch contract.Channel) (Po
 // here returns an error if a document is of another deployment.
 func (s Set) here(id contract.DeploymentID) error {
 	if own := s.Document.Deployment; id != own {
-		return outcome.Refuse(outcome.WrongDeployment, "it was signed for deployment %s, and this is %s", id, own)
+		return outcome.Refuse(reason.WrongDeployment, "it was signed for deployment %s, and this is %s", id, own)
 	}
 	return nil
 }
@@ -240,10 +241,10 @@ func (s Set) here(id contract.DeploymentID) error {
 func envelope(limit int, data []byte) (contract.Envelope, error) {
 	e, err := contract.Spoken.DecodeEnvelopeUpTo(limit, data)
 	if contract.IsUpgrade(err) {
-		return e, outcome.Defer(outcome.UpgradeNeeded, "%w", err)
+		return e, outcome.Defer(reason.UpgradeNeeded, "%w", err)
 	}
 	if err != nil {
-		return e, outcome.Refuse(outcome.BadSignature, "%w", err)
+		return e, outcome.Refuse(reason.BadSignature, "%w", err)
 	}
 	return e, nil
 }
@@ -252,9 +253,9 @@ func envelope(limit int, data []byte) (contract.Envelope, error) {
 // may only be too old for it.
 func documentError(err error) error {
 	if contract.IsUpgrade(err) {
-		return outcome.Defer(outcome.UpgradeNeeded, "%w", err)
+		return outcome.Defer(reason.UpgradeNeeded, "%w", err)
 	}
-	return outcome.Refuse(outcome.BadBundle, "%w", err)
+	return outcome.Refuse(reason.BadBundle, "%w", err)
 }
 
 // First checks the trust document from which a chain begins. Only its own keys have
@@ -276,7 +277,7 @@ func (s Set) Next(data []byte) (Set, error) {
 		return Set{}, err
 	}
 	if t.Payload.Number != s.Number+1 {
-		return Set{}, outcome.Refuse(outcome.BadSignature, "trust document %d is in the place of document %d",
+		return Set{}, outcome.Refuse(reason.BadSignature, "trust document %d is in the place of document %d",
 			t.Payload.Number, s.Number+1)
 	}
 	if err := s.Authorizes(e); err != nil {
@@ -291,7 +292,7 @@ func (s Set) Next(data []byte) (Set, error) {
 func accept(e contract.Envelope, t contract.Trust) (Set, error) {
 	set, err := newSet(t)
 	if err != nil {
-		return Set{}, outcome.Refuse(outcome.BadSignature, "%w", err)
+		return Set{}, outcome.Refuse(reason.BadSignature, "%w", err)
 	}
 	return set, set.Authorizes(e)
 }
@@ -420,13 +421,13 @@ func (s Set) Suffices(t contract.Target, pubs ...ed25519.PublicKey) error {
 			return nil
 		}
 		if _, all := f.keys[id]; !all {
-			return outcome.Refuse(outcome.BadSignature, "trust document %d does not let key %s sign pointers of %s", s.Number,
+			return outcome.Refuse(reason.BadSignature, "trust document %d does not let key %s sign pointers of %s", s.Number,
 				id, t)
 		}
 		given[id] = true
 	}
 	if len(given) < f.threshold || f.threshold == 0 {
-		return outcome.Refuse(outcome.BadSignature, "trust document %d wants %d keys to sign a pointer, but %d are given",
+		return outcome.Refuse(reason.BadSignature, "trust document %d wants %d keys to sign a pointer, but %d are given",
 			s.Number, f.threshold, len(given))
 	}
 	return nil
@@ -435,7 +436,7 @@ func (s Set) Suffices(t contract.Target, pubs ...ed25519.PublicKey) error {
 // Expired returns an error if s has expired.
 func (s Set) Expired(now contract.Time) error {
 	if at := s.Document.Payload.ExpiresAt; !at.IsZero() && !now.Before(at.Time) {
-		return outcome.Defer(outcome.Expired,
+		return outcome.Defer(reason.Expired,
 			"trust document %d expired at %s: nothing new is installed until there is another one (sluice trust)", s.Number, at)
 	}
 	return nil
@@ -449,7 +450,7 @@ func (p Pointer) Expired(now contract.Time) error {
 // Expired returns an error if the pointer of a target has expired, which counts until at.
 func Expired(t contract.Target, at, now contract.Time) error {
 	if !at.IsZero() && !now.Before(at.Time) {
-		return outcome.Defer(outcome.Expired,
+		return outcome.Defer(reason.Expired,
 			"the pointer of %s on %s expired at %s, and nobody has refreshed it (sluice refresh)", t.Component, t.Channel, at)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 var now = contract.At(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
@@ -51,10 +52,10 @@ func first(t *testing.T, keys ...ed25519.PrivateKey) Set {
 	return s
 }
 
-func word(err error) outcome.Word {
+func word(err error) reason.Code {
 	var e *outcome.Error
 	if errors.As(err, &e) {
-		return e.Word
+		return e.Code
 	}
 	return ""
 }
@@ -96,21 +97,21 @@ func TestPointer(t *testing.T) {
 		data      []byte
 		component contract.Component
 		channel   contract.Channel
-		want      outcome.Word
+		want      reason.Code
 	}{
-		"unsigned":        {Sign(contract.PointerLadder, p).Encode(), "edge", "stable", outcome.BadSignature},
-		"wrong key":       {Sign(contract.PointerLadder, p, key(2)).Encode(), "edge", "stable", outcome.BadSignature},
-		"another family":  {Sign(contract.TrustLadder, p, key(1)).Encode(), "edge", "stable", outcome.BadSignature},
-		"changed payload": {changed.Encode(), "edge", "stable", outcome.BadSignature},
-		"17th signature":  {late.Encode(), "edge", "stable", outcome.BadSignature},
-		"truncated":       {ok.Encode()[:100], "edge", "stable", outcome.BadSignature},
+		"unsigned":        {Sign(contract.PointerLadder, p).Encode(), "edge", "stable", reason.BadSignature},
+		"wrong key":       {Sign(contract.PointerLadder, p, key(2)).Encode(), "edge", "stable", reason.BadSignature},
+		"another family":  {Sign(contract.TrustLadder, p, key(1)).Encode(), "edge", "stable", reason.BadSignature},
+		"changed payload": {changed.Encode(), "edge", "stable", reason.BadSignature},
+		"17th signature":  {late.Encode(), "edge", "stable", reason.BadSignature},
+		"truncated":       {ok.Encode()[:100], "edge", "stable", reason.BadSignature},
 		"over the limit": {append(ok.Encode(), make([]byte, contract.MaxEnvelope)...), "edge", "stable",
-			outcome.BadSignature},
-		"wrong component": {ok.Encode(), "other", "stable", outcome.WrongComponent},
-		"wrong channel":   {ok.Encode(), "edge", "canary", outcome.WrongChannel},
-		"a newer minor":   {newer.Encode(), "edge", "stable", outcome.UpgradeNeeded},
+			reason.BadSignature},
+		"wrong component": {ok.Encode(), "other", "stable", reason.WrongComponent},
+		"wrong channel":   {ok.Encode(), "edge", "canary", reason.WrongChannel},
+		"a newer minor":   {newer.Encode(), "edge", "stable", reason.UpgradeNeeded},
 		"not even base 64": {[]byte(`{"payloadType":"x","payload":"!","signatures":[]}`), "edge", "stable",
-			outcome.BadSignature},
+			reason.BadSignature},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, err := s.Pointer(c.data, c.component, c.channel); word(err) != c.want {
@@ -129,7 +130,7 @@ func TestThresholdCountsAKeyOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := s.Pointer(Sign(contract.PointerLadder, pointer().Encode(), key(1), key(1)).Encode(), "edge",
-		"stable"); word(err) != outcome.BadSignature {
+		"stable"); word(err) != reason.BadSignature {
 		t.Errorf("the same key twice: %v", err)
 	}
 	if _, err := s.Pointer(Sign(contract.PointerLadder, pointer().Encode(), key(1), key(2)).Encode(), "edge",
@@ -143,7 +144,7 @@ func TestKeysOfFamilies(t *testing.T) {
 	doc := document(now, pub(key(1)), pub(key(2)))
 	doc.Payload.Families[contract.PointerLadder] = contract.Family{Keys: []string{KeyID(pub(key(1)))}, Threshold: 1}
 	doc.Payload.Families[contract.TrustLadder] = contract.Family{Keys: []string{KeyID(pub(key(2)))}, Threshold: 1}
-	if _, err := First(Sign(contract.TrustLadder, doc.Encode(), key(1)).Encode()); word(err) != outcome.BadSignature {
+	if _, err := First(Sign(contract.TrustLadder, doc.Encode(), key(1)).Encode()); word(err) != reason.BadSignature {
 		t.Errorf("a trust document, by a key for pointers: %v", err)
 	}
 	s, err := First(Sign(contract.TrustLadder, doc.Encode(), key(2)).Encode())
@@ -151,18 +152,18 @@ func TestKeysOfFamilies(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := s.Pointer(Sign(contract.PointerLadder, pointer().Encode(), key(2)).Encode(), "edge",
-		"stable"); word(err) != outcome.BadSignature {
+		"stable"); word(err) != reason.BadSignature {
 		t.Errorf("a pointer, by a key for trust: %v", err)
 	}
 	// A document of a family that nobody is named for.
 	enrolment := contract.Enrolment{Envelope: contract.One, Deployment: id, PromotedAt: now}
 	if _, err := s.Enrolment(Sign(contract.EnrolmentLadder, enrolment.Encode(), key(1), key(2)).Encode(),
-		"box-1"); word(err) != outcome.BadSignature {
+		"box-1"); word(err) != reason.BadSignature {
 		t.Errorf("a family without keys: %v", err)
 	}
 	// A key under a wrong id is no key.
 	doc.Payload.Keys[KeyID(pub(key(1)))] = pub(key(3))
-	if _, err := First(Sign(contract.TrustLadder, doc.Encode(), key(2)).Encode()); word(err) != outcome.BadSignature {
+	if _, err := First(Sign(contract.TrustLadder, doc.Encode(), key(2)).Encode()); word(err) != reason.BadSignature {
 		t.Errorf("a key under another's id: %v", err)
 	}
 }
@@ -210,18 +211,18 @@ func TestWalk(t *testing.T) {
 		t.Errorf("at %d, %v", back.Number, err)
 	}
 	// An older one in the next one's place.
-	if _, err := end.Walk(from(map[int][]byte{14: docs[13]}), nil); word(err) != outcome.BadSignature ||
+	if _, err := end.Walk(from(map[int][]byte{14: docs[13]}), nil); word(err) != reason.BadSignature ||
 		!strings.Contains(err.Error(), "trust document 13 is in the place of document 14") {
 		t.Error(err)
 	}
 	// None is left out.
-	if _, err := end.Walk(from(map[int][]byte{14: docs[15]}), nil); word(err) != outcome.BadSignature {
+	if _, err := end.Walk(from(map[int][]byte{14: docs[15]}), nil); word(err) != reason.BadSignature {
 		t.Error(err)
 	}
 	three := document(now, pub(key(2)))
 	three.Payload.Number = 3
 	two := first(t, key(2))
-	if _, err := two.Next(Sign(contract.TrustLadder, three.Encode(), key(2)).Encode()); word(err) != outcome.BadSignature {
+	if _, err := two.Next(Sign(contract.TrustLadder, three.Encode(), key(2)).Encode()); word(err) != reason.BadSignature {
 		t.Errorf("a number is left out: %v", err)
 	}
 	delete(twelve, 7)
@@ -338,7 +339,7 @@ func TestExpired(t *testing.T) {
 			if err := expired(contract.At(now.Add(time.Hour - 1))); err != nil {
 				t.Errorf("a nanosecond before: %v", err)
 			}
-			if err := expired(contract.At(now.Add(time.Hour))); word(err) != outcome.Expired ||
+			if err := expired(contract.At(now.Add(time.Hour))); word(err) != reason.Expired ||
 				outcome.Exit(err) != outcome.ExitDeferred {
 				t.Error(err)
 			}
@@ -354,10 +355,10 @@ func TestRotation(t *testing.T) {
 	one := first(t, key(1))
 	doc := document(now, pub(key(2)))
 	doc.Payload.Number = 2
-	if _, err := one.Next(Sign(contract.TrustLadder, doc.Encode(), key(2)).Encode()); word(err) != outcome.BadSignature {
+	if _, err := one.Next(Sign(contract.TrustLadder, doc.Encode(), key(2)).Encode()); word(err) != reason.BadSignature {
 		t.Errorf("signed by the new key only: %v", err)
 	}
-	if _, err := one.Next(Sign(contract.TrustLadder, doc.Encode(), key(1)).Encode()); word(err) != outcome.BadSignature {
+	if _, err := one.Next(Sign(contract.TrustLadder, doc.Encode(), key(1)).Encode()); word(err) != reason.BadSignature {
 		t.Errorf("signed by the old key only: %v", err)
 	}
 	two, err := one.Next(Sign(contract.TrustLadder, doc.Encode(), key(1), key(2)).Encode())
@@ -365,7 +366,7 @@ func TestRotation(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := two.Pointer(Sign(contract.PointerLadder, pointer().Encode(), key(1)).Encode(), "edge",
-		"stable"); word(err) != outcome.BadSignature {
+		"stable"); word(err) != reason.BadSignature {
 		t.Errorf("the old key after the rotation: %v", err)
 	}
 }

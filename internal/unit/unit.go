@@ -31,6 +31,18 @@ func Options(opts []*unit.UnitOption, section, name string) []string {
 	return out
 }
 
+// Last returns the value of a directive that counts; "" if there is none.
+func Last(opts Opts, section, name string) string {
+	values := Options(opts, section, name)
+	if len(values) == 0 {
+		return ""
+	}
+	return values[len(values)-1]
+}
+
+// IsTrue reports whether a boolean directive is turned on.
+func IsTrue(opts Opts, section, name string) bool { return truth(Last(opts, section, name)) }
+
 // Parse reads a unit file.
 func Parse(data []byte) ([]*unit.UnitOption, error) {
 	return unit.DeserializeOptions(bytes.NewReader(data))
@@ -71,10 +83,7 @@ func Secrets(c contract.Component, opts []*unit.UnitOption) []string {
 }
 
 // Oneshot reports whether a service has Type=oneshot.
-func Oneshot(opts []*unit.UnitOption) bool {
-	t := Options(opts, "Service", "Type")
-	return len(t) > 0 && t[len(t)-1] == "oneshot"
-}
+func Oneshot(opts []*unit.UnitOption) bool { return Last(opts, "Service", "Type") == "oneshot" }
 
 // Armed reports whether apply starts a unit when it enables it. It never starts a
 // service this way: apply runs inside one itself, and would wait for itself.

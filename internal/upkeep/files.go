@@ -27,7 +27,7 @@ const events = unix.IN_CREATE | unix.IN_DELETE | unix.IN_MOVED_FROM | unix.IN_MO
 // lock is the name of a component's lock.
 var lock = path.Base(string(layout.Lock))
 
-// files wakes its reader when something changes in the folders of a build.
+// files wakes its reader when something changes in the folders of a build, or in the configuration.
 type files struct {
 	wake chan struct{}
 	fd   int
@@ -113,6 +113,7 @@ func (f *files) follow(root layout.Root, name contract.Component, b node.Build) 
 		layout.Tmpfiles} {
 		add(root.Path(p, string(name)))
 	}
+	add(root.Path(layout.Etc, "")) // when a hold ends, repairs may be due
 	left := maxFolders
 	_ = filepath.WalkDir(b.Set, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.IsDir() {

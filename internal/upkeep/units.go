@@ -32,12 +32,17 @@ func (u *units) Unit(ctx context.Context, name string) (systemd.Unit, error) {
 		return unit, nil
 	}
 	unit, err := u.Manager.Unit(ctx, name)
-	if err == nil {
+	if err == nil && !unit.HasJob { // a job that is cancelled changes no state
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		u.known[name] = unit
 	}
 	return unit, err
+}
+
+// LoggedEnding knows nothing: upkeep may not read the journal.
+func (u *units) LoggedEnding(context.Context, systemd.Unit) systemd.Ending {
+	return systemd.EndingUnknown
 }
 
 // forget has a unit asked for again. It reports whether anybody has asked for it.

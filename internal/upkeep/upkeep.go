@@ -1,6 +1,6 @@
 // Package upkeep watches whether all that the good builds made of the box is still there. It
 // changes nothing: when something is missing, or not as drift.json says, it raises a marker, and
-// root looks itself.
+// root looks itself. It also has the prober, which runs as another user.
 package upkeep
 
 import (
@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -39,7 +40,7 @@ const (
 	rewatch = 10 * time.Minute
 )
 
-// A Keeper watches the components that the box follows.
+// A Keeper watches the components that the box has.
 type Keeper struct {
 	Root    layout.Root
 	Manager systemd.Manager
@@ -53,12 +54,16 @@ type Keeper struct {
 
 // watched is what a Keeper knows of one component.
 type watched struct {
-	applied contract.Applied
-	build   node.Build
-	set     uint64    // the inode of its folder
-	asked   time.Time // when the marker was raised last
-	asks    int       // how often in a row
-	touched bool      // something in its set, since then
+	applied   contract.Applied
+	build     node.Build
+	templates []string  // of the build, whose instances are watched
+	set       uint64    // the inode of its folder
+	asked     time.Time // when the marker was raised last
+	asks      int       // how often in a row
+	news      string    // what about
+	lost      loss
+	removal   removal
+	touched   bool // something in its set, since then
 }
 
 // Watch looks after the components until ctx ends.
@@ -92,7 +97,7 @@ func (k *Keeper) Watch(ctx context.Context) error {
 		case <-time.After(pause):
 			continue
 		}
-		pause = lookFirst // somebody may be at work, and not all that he does wakes upkeep
+		pause = lookFirst // somebody may be at work, and not every change wakes upkeep
 		select {
 		case <-ctx.Done():
 			return nil
@@ -114,14 +119,13 @@ func (k *Keeper) tidy() {
 
 // ships reports whether a unit that has changed belongs to a component, or one of those depends on it.
 func (k *Keeper) ships(unit string) bool {
-	if path.Ext(unit) == ".service" && strings.Contains(unit, "@") { // no node: each of root's looks is such a service
-		return false
-	}
+	// Not every instance is a node: each of root's looks is one, too.
+	instance := path.Ext(unit) == ".service" && strings.Contains(unit, "@")
 	known := k.units.forget(unit)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, w := range k.watched {
-		if w.build.Manifest.Ships(unit) {
+		if w.build.Manifest.Ships(unit) && (!instance || slices.Contains(w.templates, contract.UnitFile(unit))) {
 			return true
 		}
 	}
@@ -139,12 +143,17 @@ func (k *Keeper) look(ctx context.Context, files *files) (calm bool) {
 		blind = true
 	}
 	calm = true
-	for _, name := range names {
+	leaving := k.leaving()
+	for _, name := range leaving {
+		calm = k.tellRemoval(record.State{Root: k.Root, Name: name}, time.Now()) && calm
+	}
+	for _, name := range append(leaving, names...) {
 		state := record.State{Root: k.Root, Name: name}
 		w := k.of(name)
 		w.touched = files.touched(name) || w.touched
+		k.tellLoss(state, &w.lost)
 		applied := record.Optional[contract.Applied](state, layout.Applied)
-		if applied == nil || state.Open() { // who is at work on a roll looks himself
+		if applied == nil || state.Open() { // a roll judges the component itself
 			continue
 		}
 		set := inode(state.Set(applied.Version)) // another one once it was downloaded again
@@ -155,7 +164,8 @@ func (k *Keeper) look(ctx context.Context, files *files) (calm bool) {
 			}
 			build, lost := node.New(state, m, applied.Build)
 			k.mu.Lock()
-			*w = watched{touched: errors.Join(err, lost) != nil, set: set, applied: *applied, build: build}
+			*w = watched{touched: errors.Join(err, lost) != nil, set: set, applied: *applied, build: build,
+				templates: build.Templates(), lost: w.lost, removal: w.removal}
 			k.mu.Unlock()
 			files.follow(k.Root, name, w.build)
 		}
@@ -163,9 +173,14 @@ func (k *Keeper) look(ctx context.Context, files *files) (calm bool) {
 		if blind {
 			w.touched, again = true, time.Since(w.asked) >= blindEvery
 		}
-		if !w.touched && !k.differs(ctx, state, names, w) {
-			w.asks = 0
-			continue
+		if !blind {
+			news := k.differs(ctx, state, names, w)
+			if news != w.news || news == "" && !w.touched {
+				w.asks = 0
+			}
+			if w.news = news; news == "" && !w.touched {
+				continue
+			}
 		}
 		if w.asks > 0 && !again {
 			continue
@@ -173,11 +188,15 @@ func (k *Keeper) look(ctx context.Context, files *files) (calm bool) {
 		calm = false
 		w.asked, w.touched = time.Now(), false
 		w.asks++
-		if err := intake.Raise(state.Path(layout.LookMark)); err != nil {
-			k.Log.Warn("root can't be asked to look: "+err.Error(), "component", name)
-		}
+		k.askRoot(state)
 	}
 	return calm
+}
+
+func (k *Keeper) askRoot(state record.State) {
+	if err := intake.Raise(state.Path(layout.LookMark)); err != nil {
+		k.Log.Warn("root can't be asked to look: "+err.Error(), "component", state.Name)
+	}
 }
 
 // inode returns the number of a folder, 0 if there is none.
@@ -198,23 +217,27 @@ func (k *Keeper) of(name contract.Component) *watched {
 	return k.watched[name]
 }
 
-// differs reports whether something is to be put back, or is not as root has told last. What it
+// differs returns the news, if something is to be put back, or is not as root has told last. What it
 // may not see says nothing.
-func (k *Keeper) differs(ctx context.Context, state record.State, names []contract.Component, w *watched) bool {
-	kept := node.Maker{State: state, Manager: k.units, Components: names}.Kept(w.build, w.applied)
+func (k *Keeper) differs(ctx context.Context, state record.State, names []contract.Component, w *watched) string {
+	kept := node.Maker{State: state, Manager: k.units, Components: names}.Kept(ctx, w.build, w.applied)
 	told := state.Kept(w.applied)
 	if d := record.Optional[contract.Drift](state, layout.Drift); d != nil && !d.Applied.Equal(w.applied.At.Time) {
-		return true // it speaks of the build before
+		return "drift.json speaks of the build before"
 	}
 	seen, due := kept.Keep(ctx, graph.Keeping{Now: contract.At(time.Now()), Pause: decide.Backoff}, told)
-	if due && !config.Held(k.Root, state.Name) {
-		return true
+	differences := news(seen, told, due && !config.Held(k.Root, state.Name))
+	if excusePassed(state, w) {
+		differences += "an excused probe passes"
 	}
-	for _, s := range seen {
-		if graph.News(s, told[graph.Ref(s.Ref)]) {
-			return true
-		}
-		delete(told, graph.Ref(s.Ref))
-	}
-	return len(told) > 0
+	return differences
+}
+
+// excusePassed reports whether the prober says that a probe passes from which the build is excused. Only root can end
+// that for good.
+func excusePassed(state record.State, w *watched) bool {
+	return slices.ContainsFunc(state.Excuses(w.applied, w.build.Manifest.Gate.Probes), func(p contract.Probe) bool {
+		status, known := state.ProbeStatus(w.applied, p)
+		return known && status.State == contract.ProbePassing
+	})
 }

@@ -29,6 +29,7 @@ import (
 	"sluice/internal/intake"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/trust"
 )
@@ -55,13 +56,13 @@ func (v *Verifier) Run(ctx context.Context) error {
 	}
 	lock, err := v.State.Disk.Acquire(ctx, v.State.Path(layout.VerifyLock))
 	if err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	defer lock.Release()
 	// systemd keeps this folder until the next boot, and can't work without room in /run.
 	lockPath := v.State.Path(layout.VerifyLock)
 	if err := v.State.Disk.Only(filepath.Dir(lockPath), filepath.Base(lockPath)); err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	ask, err := v.verify()
 	lock.Release()
@@ -102,7 +103,7 @@ func (v *Verifier) verify() (bool, error) {
 	release := known.Release(action)
 	switch action {
 	case decide.Ignore:
-		return false, outcome.Refuse(outcome.Replay, "the pointer of %s is older than what this box has seen", p.PromotedAt)
+		return false, outcome.Refuse(reason.Replay, "the pointer of %s is older than what this box has seen", p.PromotedAt)
 	case decide.Nothing, decide.Wait:
 		v.Log.Info("nothing to ask for", "component", v.State.Name, "version", release.Version, "why", why)
 		return false, v.prune("", keepTrees)
@@ -133,7 +134,7 @@ func (v *Verifier) pointer(in *intake.Folder) (trust.Pointer, trust.Set, error) 
 	read := func(rel string) ([]byte, error) {
 		data, err := in.Read(rel, uid, contract.MaxEnvelope)
 		if errors.Is(err, intake.ErrRejected) {
-			err = outcome.Refuse(outcome.BadSignature, "%w", err)
+			err = outcome.Refuse(reason.BadSignature, "%w", err)
 		}
 		return data, err
 	}
@@ -180,7 +181,7 @@ func (v *Verifier) tree(in *intake.Folder, p trust.Pointer, release contract.Rel
 	_, left := os.Lstat(filepath.Join(filepath.Dir(tree), partialName))
 	// First of all, so that fetch does not take it for a tree that is there.
 	if err := v.State.Disk.RemoveTree(filepath.Dir(tree)); err != nil {
-		return outcome.Defer(outcome.IO, "%w", err)
+		return outcome.Defer(reason.IO, "%w", err)
 	}
 	verdict, err := v.unpack(in, release, tree, left == nil)
 	if err != nil {
@@ -193,7 +194,7 @@ func (v *Verifier) tree(in *intake.Folder, p trust.Pointer, release contract.Rel
 	}
 	verdict.Attempt++
 	if err != nil {
-		verdict.Reason = contract.Clip(err.Error())
+		verdict.Reason = contract.Clip(outcome.ReasonOf(err, reason.Verify).Text())
 	}
 	if werr := v.State.Disk.WriteFile(v.State.Path(layout.Verdict), contract.EncodeRecord(verdict),
 		fileMode); werr != nil {
@@ -222,24 +223,24 @@ func (v *Verifier) unpack(in *intake.Folder, release contract.Release, tree stri
 		if !errors.Is(err, intake.ErrBusy) {
 			verdict.Verdict = contract.VerdictBad // fetch is to bring it again
 		}
-		return verdict, outcome.Defer(outcome.DigestMismatch, "%w", err)
+		return verdict, outcome.Defer(reason.DigestMismatch, "%w", err)
 	}
 	defer object.Close()
 	v.Status("%s %s: verifying %d bytes", v.State.Name, release.Version, artifact.Size)
 	digest, size, err := contract.SumOf(io.LimitReader(object, artifact.Size+1))
 	if err != nil {
-		return verdict, outcome.Defer(outcome.IO, "%w", err)
+		return verdict, outcome.Defer(reason.IO, "%w", err)
 	}
 	delta := slices.IndexFunc(artifact.Deltas, func(d contract.Delta) bool { return d.Size == size && d.SHA256 == digest })
 	if delta >= 0 {
 		verdict.Key, verdict.SHA256 = artifact.Deltas[delta].Key, digest
 	} else if size != artifact.Size || digest != artifact.SHA256 {
 		verdict.Verdict = contract.VerdictBad
-		return verdict, outcome.Defer(outcome.DigestMismatch, "%q is not the object that was signed", object.Name())
+		return verdict, outcome.Defer(reason.DigestMismatch, "%q is not the object that was signed", object.Name())
 	}
 	if delta >= 0 && killed { // it may be too much for this box, and would be each time
 		verdict.Verdict = contract.VerdictBad
-		return verdict, outcome.Defer(outcome.DigestMismatch, "the whole bundle is needed, because verify was killed while "+
+		return verdict, outcome.Defer(reason.DigestMismatch, "the whole bundle is needed, because verify was killed while "+
 			"it used the delta")
 	}
 	full := func() bool {
@@ -247,19 +248,19 @@ func (v *Verifier) unpack(in *intake.Folder, release contract.Release, tree stri
 		return err == nil && free < artifact.TarSize
 	}
 	if full() && (v.prune(release.Version, 1) != nil || full()) {
-		return verdict, outcome.Defer(outcome.NoSpace, "the tree needs %d bytes below %q, so many are not free",
+		return verdict, outcome.Defer(reason.NoSpace, "the tree needs %d bytes below %q, so many are not free",
 			artifact.TarSize, v.State.Path(layout.Verified))
 	}
 	partial := filepath.Join(filepath.Dir(tree), partialName)
 	disk := v.State.Disk
 	if err := disk.Mkdir(partial, treeFolder); err != nil {
-		return verdict, outcome.Defer(outcome.IO, "%w", err)
+		return verdict, outcome.Defer(reason.IO, "%w", err)
 	}
 	if _, err := object.Seek(0, io.SeekStart); err != nil {
 		return verdict, err
 	}
 	if err := v.wake(); err != nil { // not before the bytes are known to be the signed ones
-		return verdict, outcome.Defer(outcome.IO, "%w", err)
+		return verdict, outcome.Defer(reason.IO, "%w", err)
 	}
 	if delta >= 0 {
 		_, err = bundle.Patch(disk, object, size, v.State.Set(artifact.Deltas[delta].From), partial, artifact, v.State.Name,
@@ -270,21 +271,21 @@ func (v *Verifier) unpack(in *intake.Folder, release contract.Release, tree stri
 	if err != nil {
 		switch {
 		case contract.IsUpgrade(err): // the release is good, this build too old for it
-			err = outcome.Defer(outcome.UpgradeNeeded, "%w", err)
-		case outcome.DiskWord(err, "") == outcome.NoSpace: // the bundle would need more
-			err = outcome.Defer(outcome.NoSpace, "%w", err)
+			err = outcome.Defer(reason.UpgradeNeeded, "%w", err)
+		case reason.OfDisk(err, "") == reason.NoSpace: // the bundle would need more
+			err = outcome.Defer(reason.NoSpace, "%w", err)
 		case delta >= 0: // whatever else it was, the bundle does not need it
 			verdict.Verdict = contract.VerdictBad
-			err = outcome.Defer(outcome.DigestMismatch, "the whole bundle is needed, because the delta is no use: %w", err)
+			err = outcome.Defer(reason.DigestMismatch, "the whole bundle is needed, because the delta is no use: %w", err)
 		case errors.Is(err, bundle.ErrBad):
-			verdict.Verdict, err = contract.VerdictBad, outcome.Refuse(outcome.BadBundle, "%w", err)
+			verdict.Verdict, err = contract.VerdictBad, outcome.Refuse(reason.BadBundle, "%w", err)
 		default:
-			err = outcome.Defer(outcome.IO, "%w", err)
+			err = outcome.Defer(reason.IO, "%w", err)
 		}
 		return verdict, err
 	}
 	if err := disk.Rename(partial, tree); err != nil {
-		return verdict, outcome.Defer(outcome.IO, "%w", err)
+		return verdict, outcome.Defer(reason.IO, "%w", err)
 	}
 	verdict.Verdict = contract.VerdictGood
 	return verdict, nil

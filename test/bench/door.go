@@ -28,6 +28,7 @@ import (
 	"sluice/internal/store"
 	"sluice/internal/token"
 	"sluice/test/box"
+	"sluice/test/debian"
 )
 
 const (
@@ -212,14 +213,8 @@ func (g *gate) unpack(ctx context.Context) (program, env string, err error) {
 	if err != nil {
 		return "", "", fmt.Errorf("getting nginx: %w", err)
 	}
-	packages, err := filepath.Glob(filepath.Join(strings.TrimSpace(string(out)), "*.deb"))
-	for _, p := range packages {
-		if out, uerr := exec.CommandContext(ctx, "dpkg", "-x", p, g.at("nginx")).CombinedOutput(); uerr != nil {
-			err = errors.Join(err, fmt.Errorf("%w: %s", uerr, out))
-		}
-	}
-	libraries, _ := filepath.Glob(g.at("nginx/usr/lib/*-linux-gnu"))
-	return g.at("nginx/usr/sbin/nginx"), "LD_LIBRARY_PATH=" + strings.Join(libraries, ":"), err
+	env, err = debian.Unpack(ctx, strings.TrimSpace(string(out)), g.at("nginx"))
+	return g.at("nginx/usr/sbin/nginx"), env, err
 }
 
 // free returns an address that nobody listens on.

@@ -21,11 +21,14 @@ const idleMethod = `
 One run, which begins a minute after the last change. So fetch still asks a folder or S3 every 2 s. It runs without the
 rest of a box, and S3 is a stand-in on loopback. MiB are the resident memory at the end.`
 
+// costHead is the head of a table that watch fills.
+var costHead = []string{"", "% of a core", "wake-ups a second", "MiB", "bytes written"}
+
 // idle measures what it costs to keep a box that has nothing to do: the service that watches one with three components
 // of twenty nodes each, and the one that waits for promotes.
 func idle(ctx context.Context, b bench, t *table) error {
 	t.title = fmt.Sprintf("An idle box, for %s", b.idle)
-	t.head = []string{"", "% of a core", "wake-ups a second", "MiB", "bytes written"}
+	t.head = costHead
 	return b.aBox(ctx, "one=stable,two=stable,three=stable", func(f *box.Fleet) error {
 		name, upkeep, err := busyUpkeep(ctx, f)
 		if err != nil {
@@ -36,36 +39,44 @@ func idle(ctx context.Context, b bench, t *table) error {
 			for _, w := range all {
 				at["fetch, "+w.name] = fmt.Sprintf("/proc/%d", w.box.Process.Pid)
 			}
-			return b.watch(ctx, t, at)
+			if err := rest(ctx, settled); err != nil {
+				return err
+			}
+			_, err := b.watch(ctx, t, at)
+			return err
 		})
 	})
 }
 
-// watch adds what processes cost, by their names and their folders in /proc.
-func (b bench) watch(ctx context.Context, t *table, at map[string]string) error {
-	if err := rest(ctx, settled); err != nil {
-		return err
-	}
+// watch adds what processes cost, by their names and their folders in /proc, and returns that.
+func (b bench) watch(ctx context.Context, t *table, at map[string]string) (map[string]process, error) {
 	before := map[string]process{}
 	for name, folder := range at {
 		var err error
 		if before[name], err = usage(folder); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if err := rest(ctx, b.idle); err != nil {
-		return err
+		return nil, err
 	}
+	costs := map[string]process{}
 	for _, name := range slices.Sorted(maps.Keys(at)) {
 		after, err := usage(at[name])
 		if err != nil {
-			return err
+			return nil, err
 		}
-		t.add(name, fmt.Sprintf("%.3f", float64(after.worked-before[name].worked)/float64(b.idle)*100),
-			fmt.Sprintf("%.1f", float64(after.woken-before[name].woken)/b.idle.Seconds()),
-			fmt.Sprintf("%.1f", float64(after.resident)/(1<<20)), after.written-before[name].written)
+		cost := process{worked: after.worked - before[name].worked, woken: after.woken - before[name].woken,
+			resident: after.resident, written: after.written - before[name].written}
+		costs[name] = cost
+		t.add(name, fmt.Sprintf("%.3f", b.percentOfCore(cost)), fmt.Sprintf("%.1f", float64(cost.woken)/b.idle.Seconds()),
+			fmt.Sprintf("%.1f", float64(cost.resident)/(1<<20)), cost.written)
 	}
-	return nil
+	return costs, nil
+}
+
+func (b bench) percentOfCore(cost process) float64 {
+	return float64(cost.worked) / float64(b.idle) * 100
 }
 
 // fillBox gives a box three components of twenty nodes each.
@@ -79,19 +90,25 @@ func fillBox(ctx context.Context, f *box.Fleet) error {
 		}
 		files["manifest.json"] = fmt.Sprintf(`{"component": %q, "version": "1", "units": {"enable": [%s], "restart": [%s]},
 			"gate": {"pass_within": "1m", "soak": "1ms"}}`, name, strings.Join(enable, ","), strings.Join(restart, ","))
-		bundle, err := f.Bundle(ctx, name, files)
-		if err != nil {
-			return err
-		}
-		p, err := f.Promote(ctx, bundle)
-		if err != nil {
-			return err
-		}
-		if _, err := f.Ended(ctx, p, outcome.Applied); err != nil {
+		if err := installFiles(ctx, f, name, files); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// installFiles promotes a bundle of files, and waits until the box runs it.
+func installFiles(ctx context.Context, f *box.Fleet, name string, files map[string]string) error {
+	bundle, err := f.Bundle(ctx, name, files)
+	if err != nil {
+		return err
+	}
+	p, err := f.Promote(ctx, bundle)
+	if err != nil {
+		return err
+	}
+	_, err = f.Ended(ctx, p, outcome.Applied)
+	return err
 }
 
 // busyUpkeep returns the upkeep of a box that has much to watch, and its folder in /proc.
@@ -103,13 +120,23 @@ func busyUpkeep(ctx context.Context, f *box.Fleet) (name, proc string, _ error) 
 	if err != nil {
 		return "", "", err
 	}
-	// Soon after boot, and then once an hour, heal has root look at everything.
-	if err := box.Until(ctx, "heal to have run", box.RollTime, func() (bool, error) {
-		ended, err := f.Exec(ctx, "systemctl", "show", "-P", "ExecMainExitTimestampMonotonic", "sluice-heal.service")
-		return strings.TrimSpace(ended) != "0", err
-	}); err != nil {
+	if err := awaitHeal(ctx, f); err != nil {
 		return "", "", err
 	}
-	pid, err := f.Exec(ctx, "systemctl", "show", "-P", "MainPID", "sluice-upkeep.service")
-	return "upkeep, " + strings.TrimSpace(nodes) + " nodes", f.Proc(strings.TrimSpace(pid)), err
+	proc, err = mainProcess(ctx, f, "sluice-upkeep.service")
+	return "upkeep, " + strings.TrimSpace(nodes) + " nodes", proc, err
+}
+
+// awaitHeal waits until heal has had root look at everything, as it does soon after boot, and then once an hour.
+func awaitHeal(ctx context.Context, f *box.Fleet) error {
+	return box.Until(ctx, "heal to have run", box.RollTime, func() (bool, error) {
+		ended, err := f.Exec(ctx, "systemctl", "show", "-P", "ExecMainExitTimestampMonotonic", "sluice-heal.service")
+		return strings.TrimSpace(ended) != "0", err
+	})
+}
+
+// mainProcess returns the folder in /proc of a service of a box.
+func mainProcess(ctx context.Context, f *box.Fleet, service string) (string, error) {
+	pid, err := f.Exec(ctx, "systemctl", "show", "-P", "MainPID", service)
+	return f.Proc(strings.TrimSpace(pid)), err
 }

@@ -89,6 +89,7 @@ var parts = []part{
 	{"door", doorMethod, door},
 	{"looks", looksMethod, looks},
 	{"idle", idleMethod, idle},
+	{"probes", probesMethod, probes},
 	{"boots", bootsMethod, boots},
 	{"data", dataMethod, keepData},
 }

@@ -12,6 +12,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 )
 
@@ -55,13 +56,13 @@ func TestAdopt(t *testing.T) {
 	bad, good := f.edge(t, "1", "deaf", `"pass_within": "1s", "soak": "1s"`), f.edge(t, "2", "", Quick)
 
 	r := must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, bad)), outcome.Refused))
-	if r.Word() != outcome.ForeignFile || !strings.Contains(r.Reason, "SLUICE_ADOPT") {
+	if r.Reason.Code() != reason.ForeignFile || !strings.Contains(string(r.Reason), "SLUICE_ADOPT") {
 		t.Errorf("not told to: %s", r.Reason)
 	}
 	must[struct{}](t)(struct{}{}, f.Write("/etc/sluice/edge.conf",
 		"SLUICE_CHANNEL=stable\nSLUICE_ADOPT="+unit+" "+program+"\n", 0o644))
 	r = must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, bad)), outcome.RolledBack))
-	if r.Word() != outcome.Gate {
+	if r.Reason.Code() != reason.Gate {
 		t.Errorf("the first roll: %s", r.Reason)
 	}
 	if diff := differences(before, picture()); diff != "" { // a folder lists its files in any order

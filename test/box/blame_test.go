@@ -9,6 +9,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // A release is not blamed for what the world does: a dependency that is down, a unit
@@ -52,7 +53,7 @@ func TestReleasesAreNotBlamed(t *testing.T) {
 
 	r := promote("2", good, outcome.Applied)
 	for _, says := range []string{"off: tidy.timer", "unproved: probe tcp 127.0.0.1:9999"} {
-		if !strings.Contains(r.Reason, says) {
+		if !strings.Contains(string(r.Reason), says) {
 			t.Errorf("%q does not say %q", r.Reason, says)
 		}
 	}
@@ -63,14 +64,14 @@ func TestReleasesAreNotBlamed(t *testing.T) {
 		t.Error("the instance was not restarted")
 	}
 
-	if r := promote("3", "/bin/false", outcome.RolledBack); r.Word() != outcome.Gate {
+	if r := promote("3", "/bin/false", outcome.RolledBack); r.Reason.Code() != reason.Gate {
 		t.Errorf("a bad release: %s", r.Reason)
 	}
 	run("systemctl", "is-active", "shop.service", "shop@a.service")
 
 	run("ln", "-sf", os.DevNull, "/etc/systemd/system/tidy.timer") // systemctl mask refuses to replace a file
 	run("systemctl", "daemon-reload")
-	if r := promote("4", good, outcome.Applied); !strings.Contains(r.Reason, "off: tidy.timer") {
+	if r := promote("4", good, outcome.Applied); !strings.Contains(string(r.Reason), "off: tidy.timer") {
 		t.Errorf("with a masked unit: %q", r.Reason)
 	}
 	if to, err := os.Readlink(filepath.Join(f.Root, "etc/systemd/system/tidy.timer")); to != os.DevNull {
@@ -81,7 +82,7 @@ func TestReleasesAreNotBlamed(t *testing.T) {
 	write("/etc/systemd/system/shop.service.d/nice.conf", "[Service]\nExecStart=\nExecStart=/usr/bin/nice -n 5 "+good+"\n")
 	run("systemctl", "daemon-reload")
 	run("systemctl", "restart", "shop.service")
-	if r := promote("5", good, outcome.Applied); !strings.Contains(r.Reason,
+	if r := promote("5", good, outcome.Applied); !strings.Contains(string(r.Reason),
 		"shop.service is started by another program") {
 		t.Errorf("with a drop-in: %q", r.Reason)
 	}
@@ -92,8 +93,8 @@ func TestReleasesAreNotBlamed(t *testing.T) {
 		"[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/test -e /srv/books\n")
 	write("/etc/systemd/system/shop.service.d/books.conf", "[Unit]\nRequires=books.service\nAfter=books.service\n")
 	run("systemctl", "daemon-reload")
-	if r := promote("6", good, outcome.RolledBack); r.Word() != outcome.Dependency ||
-		!strings.Contains(r.Reason, "books.service") {
+	if r := promote("6", good, outcome.RolledBack); r.Reason.Code() != reason.Dependency ||
+		!strings.Contains(string(r.Reason), "books.service") {
 		t.Errorf("with a unit down that it requires: %q", r.Reason)
 	}
 	write("/srv/books", "")

@@ -6,6 +6,7 @@ package box
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +50,10 @@ type Options struct {
 	// own with loopback only.
 	NetNS  string
 	System System
-	Image  *Image // of a box with the same System; nil for a fresh disk
+	// Distribution is the folder with the root of another operating system; "" for this machine's. Its System is Stock.
+	Distribution string
+	Image        *Image // of a box with the same System; nil for a fresh disk
+	Shared       string // a folder of this machine that the box has at the same path; "" for none
 }
 
 // A Box is one throwaway box.
@@ -102,14 +106,18 @@ func (b *Box) prepare() error {
 		}
 	}
 	install := b.System.install
-	if b.Image != nil {
+	switch {
+	case b.Image != nil:
 		install = b.Image.install
+	case b.Distribution != "":
+		install = maskUnits
 	}
 	if err := install(b.upper()); err != nil {
 		return err
 	}
 	if err := unix.Mount("overlay", b.Root, "overlay", 0,
-		fmt.Sprintf("lowerdir=/,upperdir=%s,workdir=%s", b.upper(), b.path("work"))); err != nil {
+		fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s", cmp.Or(b.Distribution, "/"), b.upper(),
+			b.path("work"))); err != nil {
 		return fmt.Errorf("mounting the overlay: %w", err)
 	}
 	// Otherwise each package that is installed makes the index of all man pages anew.
@@ -135,6 +143,12 @@ func (b *Box) Boot(ctx context.Context) error {
 	b.cmd = exec.Command("sh", slices.Concat([]string{"-c", own, b.Name}, b.System.nspawn(b.NetNS), []string{
 		"-D", b.Root, "--boot", "--register=no", "--keep-unit", "--console=read-only", "-M", b.Name, "--resolv-conf=off",
 		"--timezone=off"})...)
+	if b.Shared != "" {
+		b.cmd.Args = append(b.cmd.Args, "--bind="+b.Shared)
+	}
+	if b.Distribution != "" { // systemd 256 and later refuse the old control groups
+		b.cmd.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1")
+	}
 	b.cmd.Stdout, b.cmd.Stderr = console, console
 	// A ^C is for the test, which tidies up; one that is killed takes its boxes along.
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 )
 
@@ -103,23 +103,14 @@ func exporter(program, version string, extra map[string]string, gate string) map
 	return files
 }
 
-// buildExporter builds a release of node_exporter through the module proxy,
-// once. A plain install would print an empty version.
-func buildExporter(t *testing.T, version string) string {
+// exporterProgram returns a release of node_exporter.
+func exporterProgram(t *testing.T, version string) string {
 	t.Helper()
-	cache := must[string](t)(os.UserCacheDir())
-	dir := filepath.Join(cache, "sluice-tools", "node_exporter@v"+version)
-	program := filepath.Join(dir, "node_exporter")
-	if _, err := os.Stat(program); err != nil {
-		c := exec.CommandContext(t.Context(), goTool(), "install", "-trimpath", "-ldflags",
-			"-s -w -X github.com/prometheus/common/version.Version="+version, "github.com/prometheus/node_exporter@v"+version)
-		c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOBIN="+dir, "GOFLAGS=")
-		c.Dir = os.TempDir()
-		if out, err := c.CombinedOutput(); err != nil {
-			t.Fatalf("building node_exporter %s: %v: %s", version, err, out)
-		}
+	dir := os.Getenv("EXPORTERS")
+	if dir == "" {
+		t.Skip("EXPORTERS does not name the folder with node_exporter: `make test` builds it")
 	}
-	return string(must[[]byte](t)(os.ReadFile(program)))
+	return string(must[[]byte](t)(os.ReadFile(filepath.Join(dir, "node_exporter@v"+version, "node_exporter"))))
 }
 
 // volatile are the properties of a unit that a restart may change: process,
@@ -201,7 +192,7 @@ func TestRealServiceFromS3(t *testing.T) {
 	fleet := must[*Fleet](t)
 	f := fleet(newFleetWithEnv(ctx, b, url, env, "exporter=stable"))
 	must[struct{}](t)(struct{}{}, f.Enroll(ctx, "-label", "box-1", "-s3-credentials", Operator+"/s3"))
-	old, recent := buildExporter(t, "1.10.1"), buildExporter(t, "1.10.2")
+	old, recent := exporterProgram(t, "1.10.1"), exporterProgram(t, "1.10.2")
 	timer := map[string]string{"units/exporter-%s.timer": "[Unit]\nDescription=Of one release only\n[Timer]\n" +
 		"OnCalendar=weekly\n[Install]\nWantedBy=timers.target\n",
 		"units/exporter-%s.service": "[Unit]\nDescription=Of one release only\n[Service]\nType=oneshot\n" +
@@ -226,7 +217,7 @@ func TestRealServiceFromS3(t *testing.T) {
 		"exporter-old.service", "exporter-new.timer", "exporter-new.service"}
 	before := f.snapshot(t, units...)
 	r := result(f.Ended(ctx, promote(f.Promote(ctx, broken, noDeltas)), outcome.RolledBack))
-	if r.Word() != outcome.Gate || !strings.Contains(r.Reason, "418") {
+	if r.Reason.Code() != reason.Gate || !strings.Contains(string(r.Reason), "418") {
 		t.Errorf("the reason: %s", r.Reason)
 	}
 	if after := f.snapshot(t, units...); after != before {
@@ -305,7 +296,7 @@ func TestThreeComponents(t *testing.T) {
 		`"restart": [`, `"restart": [{"unit": "quick.service"}, `).Replace(stolen["manifest.json"])
 	p := must[contract.Pointer](t)(f.Promote(ctx, must[string](t)(f.Bundle(ctx, "thief", stolen))))
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.Refused))
-	if r.Word() != outcome.ForeignFile || !strings.Contains(r.Reason, "quick") {
+	if r.Reason.Code() != reason.ForeignFile || !strings.Contains(string(r.Reason), "quick") {
 		t.Errorf("the reason: %s", r.Reason)
 	}
 	if f.running("thief") != "." {
@@ -436,7 +427,7 @@ func TestPowerCutInTheSoak(t *testing.T) {
 	must[struct{}](t)(struct{}{}, f.Cut())
 	must[struct{}](t)(struct{}{}, f.Boot(ctx))
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
-	if r.Word() != outcome.Interrupted {
+	if r.Reason.Code() != reason.Interrupted {
 		t.Errorf("the reason: %s", r.Reason)
 	}
 	for _, unit := range []string{"edge.service", "only1.timer"} {

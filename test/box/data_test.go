@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
+	"sluice/internal/backup"
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // notes is a service that migrates its database when it starts, and can't read that of a newer release. A client waits
@@ -62,7 +65,7 @@ func TestDataGoesBack(t *testing.T) {
 	version := 1
 	for i, user := range []string{plain, dynamic, dynamic, plain} {
 		r := promote(10+i, user, fails("2s"), outcome.RolledBack)
-		if r.Word() != outcome.Gate {
+		if r.Reason.Code() != reason.Gate {
 			t.Errorf("it ended as %s", r.Reason)
 		}
 		has(version)
@@ -73,6 +76,9 @@ func TestDataGoesBack(t *testing.T) {
 			has(version)
 		}
 	}
+	// One that has died by the time the box goes back, so that only its socket wants it.
+	promote(19, plain+"ExecStartPre=/bin/false\nStartLimitBurst=1000\n", Quick, outcome.RolledBack)
+	has(version)
 	// The power goes while the new release runs, with its new database. Then the box tries it again.
 	file := must[string](t)(f.Bundle(ctx, "notes-20", notes(20, plain, fails("10s"))))
 	p := must[contract.Pointer](t)(f.Promote(ctx, file))
@@ -108,4 +114,61 @@ func TestDataGoesBack(t *testing.T) {
 			t.Errorf("nothing is kept of %s: %s", want, kept)
 		}
 	}
+}
+
+// crashAfterTheSwitch runs before each of Sluice's commands. Once release 2 is linked, it kills the service, and
+// returns when the manager has started it again, or its start has to wait.
+const crashAfterTheSwitch = `#!/bin/sh
+[ "$(readlink /opt/sluice/notes/current)" = sets/2 ] && mkdir /run/crashed || exit 0
+systemctl kill -s KILL notes
+until grep -q 2 /srv/notes/version || systemctl list-jobs | grep -q 'notes.service *start *waiting'; do sleep 0.1; done
+`
+
+// The data is on another disk, behind root's link. Its service crashes between the switch and the copy. The old data
+// comes back, and a copy outlives the component for its time.
+func TestDataBehindALink(t *testing.T) {
+	const holder = "/srv/disk/.notes.sluice-data"
+	f := enrolled(t, "notes=stable")
+	ctx := t.Context()
+	sh := func(script string) string {
+		t.Helper()
+		return must[string](t)(f.Exec(ctx, "sh", "-ec", script))
+	}
+	promote := func(version int, gate string, want outcome.Outcome) {
+		t.Helper()
+		files := notes(version, "RestartSec=20ms\n", gate)
+		files["manifest.json"] = strings.Replace(files["manifest.json"], `"data": true`, `"data": ["/srv/notes"]`, 1)
+		files["units/notes.service"] = strings.Replace(files["units/notes.service"], "StateDirectory=notes",
+			"Environment=STATE_DIRECTORY=/srv/notes", 1)
+		// So tmpfiles runs after the switch, and then the manager reads its files again.
+		files["tmpfiles.d/notes.conf"] = fmt.Sprintf("d /run/notes-%d\n", version)
+		files["units/notes.service"] += fmt.Sprintf("[Unit]\nDescription=notes %d\n", version)
+		file := must[string](t)(f.Bundle(ctx, fmt.Sprint("notes-", version), files))
+		must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx, file)), want))
+	}
+	must[struct{}](t)(struct{}{}, errors.Join(f.Write("/usr/local/bin/crash", crashAfterTheSwitch, 0o755),
+		f.Write("/etc/systemd/system/sluice-run-.service.d/crash.conf",
+			"[Service]\nExecStartPre=+/usr/local/bin/crash\n", 0o644)))
+	sh("mkdir -p /srv/disk/notes; ln -s disk/notes /srv/notes")
+	promote(1, Quick, outcome.Applied)
+	sh("echo rows >/srv/notes/table")
+	promote(2, `"pass_within": "2s", "probes": [{"exec": ["bin/notes", "works"]}]`, outcome.RolledBack)
+	if got := sh("test -d /run/crashed; cd /srv/notes/; cat version table"); got != "1\nrows\n" {
+		t.Errorf("the data is %q", got)
+	}
+	if left := sh("systemctl list-units --all --no-legend 'sluice-barrier-*'"); left != "" {
+		t.Errorf("the barrier is still there: %s", left)
+	}
+
+	sh("echo SLUICE_CHANNEL=none >/etc/sluice/notes.conf; systemctl start sluice-apply@notes")
+	if shown := sh("test ! -e /opt/sluice/notes/good; sluice box || true"); !strings.Contains(shown,
+		"kept: what notes 2 wrote before it failed,") {
+		t.Errorf("sluice box does not show what is kept:\n%s", shown)
+	}
+	old := holder + "/" + backup.Failed("2", time.Now().Add(-contract.DataRetention))
+	sh("mv " + holder + "/2@* " + old)
+	must[struct{}](t)(struct{}{}, Until(ctx, "the old copy to go", RollTime, func() (bool, error) {
+		_, err := f.Exec(ctx, "sh", "-c", "systemctl start sluice-heal; test ! -e "+old)
+		return err == nil, nil
+	}))
 }

@@ -14,6 +14,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/test/signed"
 	"sluice/test/suite"
@@ -207,7 +208,7 @@ func TestBehindADoor(t *testing.T) {
 	// A release that cuts the box off from the door takes itself back, and the operator hears of it.
 	release("2-cut")
 	r := must[contract.Result](t)(f.Ended(ctx, o.update(fromVendor...), outcome.RolledBack))
-	if r.Word() != outcome.Gate || f.running("quick") != "2" { // without it the box hears its store again
+	if r.Reason.Code() != reason.Gate || f.running("quick") != "2" { // without it the box hears its store again
 		t.Errorf("it runs %s: %+v", f.running("quick"), r)
 	}
 	must[struct{}](t)(struct{}{}, Until(ctx, "the operator to hear why", RollTime, func() (bool, error) {
@@ -219,14 +220,14 @@ func TestBehindADoor(t *testing.T) {
 	}
 	// A token that counts no more lets nobody in, and nothing of what runs is touched.
 	o.sluice("token", "box-1", "-deny", "-store", o.bucket)
-	release("3")
-	o.update(fromVendor...)
 	// a request that waits for the bell is not cut off
 	must[string](t)(f.Exec(ctx, "systemctl", "restart", "sluice-fetch.service"))
 	must[struct{}](t)(struct{}{}, Until(ctx, "fetch to be turned away", RollTime, func() (bool, error) {
 		out, err := f.Exec(ctx, "systemctl", "show", "-p", "StatusText", "sluice-fetch.service")
 		return strings.Contains(out, "401"), err
 	}))
+	release("3") // only now: until the door has read the denial, the box could still begin to roll
+	o.update(fromVendor...)
 	o.token(f.Box, "box-1")
 	began := time.Now()
 	must[string](t)(f.Exec(ctx, enroll...))

@@ -13,6 +13,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/test/sample"
 )
 
@@ -147,7 +148,7 @@ func TestExamples(t *testing.T) {
 		is(t, rules+" | grep -o '22,.*443'", "22, 25, 80, 443")
 		is(t, "systemctl show -P InvocationID firewall", since) // no moment without rules
 		r := f.rolls(t, example{"firewall", "3", edit(t, config, "22, 80", "22, eighty")}, outcome.RolledBack)
-		if !strings.Contains(r.Reason, "firewall.service: its reload") {
+		if !strings.Contains(string(r.Reason), "firewall.service: its reload") {
 			t.Errorf("it ended as %s", r.Reason)
 		}
 		is(t, rules+" | grep -o '22,.*443'", "22, 25, 80, 443")
@@ -238,7 +239,7 @@ func TestExamples(t *testing.T) {
 			manifest["gate"] = map[string]any{"pass_within": "30s", "probes": []any{
 				map[string]any{"http": "http://127.0.0.1:${PORT}/api/health", "status": 418}}}
 		}}, outcome.RolledBack)
-		if r.Word() != outcome.Gate {
+		if r.Reason.Code() != reason.Gate {
 			t.Errorf("it ended as %s", r.Reason)
 		}
 		if after := looks(); after != before {

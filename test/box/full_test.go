@@ -16,6 +16,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/test/sample"
 	"sluice/test/signed"
@@ -74,7 +75,7 @@ func TestFullDisks(t *testing.T) {
 		t.Helper()
 		must[struct{}](t)(struct{}{}, Until(ctx, what, RollTime, func() (bool, error) {
 			said := is()
-			return strings.Contains(said, string(outcome.NoSpace)) || strings.Contains(said, "free"),
+			return strings.Contains(said, string(reason.NoSpace)) || strings.Contains(said, "free"),
 				fmt.Errorf("it says %q", said)
 		}))
 		if f.running("edge") == "" || state.Open() {
@@ -87,21 +88,21 @@ func TestFullDisks(t *testing.T) {
 		if err != nil {
 			return err.Error()
 		}
-		return h.Components["edge"].Pending
+		return string(h.Components["edge"].Pending)
 	}
 	verdict := func() string {
 		v := record.Optional[contract.Verdict](state, layout.Verdict)
 		if v == nil {
 			return ""
 		}
-		return v.Verdict + " " + v.Reason
+		return v.Verdict + " " + string(v.Reason)
 	}
 	result := func() string {
 		r := record.Optional[contract.Result](state, layout.Result)
 		if r == nil || r.Outcome != outcome.Deferred {
 			return ""
 		}
-		return r.Reason
+		return string(r.Reason)
 	}
 	for i, c := range []struct {
 		what, folder string

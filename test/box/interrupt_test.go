@@ -16,6 +16,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/test/sample"
 )
@@ -283,14 +284,14 @@ func TestInterruptedInEachPhase(t *testing.T) {
 					if version := f.oneBuild(t); version != c.ends {
 						t.Errorf("it ends on %s", version)
 					}
-					word, says := outcome.Interrupted, "cut in phase"
+					word, says := reason.Interrupted, "cut in phase"
 					switch {
 					case c.ends == "2":
 						word, says = "", ""
 					case c.bad:
-						word, says = outcome.Gate, "not within 1s"
+						word, says = reason.Gate, "not within 1s"
 					}
-					if r.Word() != word || !strings.Contains(r.Reason, says) {
+					if r.Reason.Code() != word || !strings.Contains(string(r.Reason), says) {
 						t.Errorf("it says %s %q", r.Outcome, r.Reason)
 					}
 					if out, _ := f.Sluice(ctx, "box"); !strings.Contains(out, string(r.Outcome)) ||
@@ -382,7 +383,7 @@ func TestTimeoutAndKilledRecovery(t *testing.T) {
 	dropin := "/etc/systemd/system/sluice-apply@.service.d/timeout.conf"
 	must[struct{}](t)(struct{}{}, f.Write(dropin, "[Service]\nTimeoutStartSec=1\n", 0o644))
 	must[string](t)(f.Exec(ctx, "systemctl", "daemon-reload"))
-	if r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack)); r.Word() != outcome.Interrupted {
+	if r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack)); r.Reason.Code() != reason.Interrupted {
 		t.Errorf("after the timeout: %s", r.Reason)
 	}
 	if version := f.oneBuild(t); version != "1" {
@@ -422,7 +423,7 @@ func TestTimeoutAndKilledRecovery(t *testing.T) {
 	must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
 	// If apply is faster than heal, it recovers, and goes on to say that the box is held.
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack, outcome.Deferred))
-	if r.Word() != outcome.Interrupted && r.Word() != outcome.Held {
+	if r.Reason.Code() != reason.Interrupted && r.Reason.Code() != reason.Held {
 		t.Errorf("after the second: %s", r.Reason)
 	}
 	if version := f.oneBuild(t); version != "1" {

@@ -7,6 +7,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // The gate and the manager judge together: whatever is wrong with a version,
@@ -34,27 +35,27 @@ func TestBadVersions(t *testing.T) {
 	for version, c := range map[string]struct {
 		fault  string
 		change func(map[string]string)
-		word   outcome.Word
+		word   reason.Code
 		says   string
 	}{
-		"exits-78": {"exits 78", nil, outcome.Gate, "exited 78"},
-		"exits-0":  {"exits 0", nil, outcome.Gate, "its start job ended as"},
-		"deaf":     {"deaf", gate(`"pass_within": "2s"`), outcome.Gate, "not within 2s"},
-		"dies":     {"dies", gate(`"pass_within": "5m", "soak": "5m"`), outcome.Soak, "out of cheese"},
+		"exits-78": {"exits 78", nil, reason.Gate, "exited 78"},
+		"exits-0":  {"exits 0", nil, reason.Gate, "its start job ended as"},
+		"deaf":     {"deaf", gate(`"pass_within": "2s"`), reason.Gate, "not within 2s"},
+		"dies":     {"dies", gate(`"pass_within": "5m", "soak": "5m"`), reason.Soak, "out of cheese"},
 		"no-interpreter": {"", func(m map[string]string) {
 			m["bin/none"] = "#!/does/not/exist\n"
 			unit("/current/bin/edge", "/current/bin/none")(m)
-		}, outcome.Gate, "its start job ended as"},
-		"no-user": {"", unit("User=edge", "User=nobody-of-that-name"), outcome.Gate, "exit status 217"},
+		}, reason.Gate, "its start job ended as"},
+		"no-user": {"", unit("User=edge", "User=nobody-of-that-name"), reason.Gate, "exit status 217"},
 		"bad-folders": {"", func(m map[string]string) {
 			m["tmpfiles.d/edge.conf"] = "d /run/edge 0755 nobody-of-that-name - -\n"
-		}, outcome.Converge, "systemd-tmpfiles"},
+		}, reason.Converge, "systemd-tmpfiles"},
 	} {
 		t.Run(version, func(t *testing.T) {
 			r := must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx,
 				edge(t, version, c.fault, c.change), noDeltas)), outcome.RolledBack))
 			r = f.State("edge").Told(r)
-			if r.Word() != c.word || !strings.Contains(r.Reason, c.says) {
+			if r.Reason.Code() != c.word || !strings.Contains(string(r.Reason), c.says) {
 				t.Errorf("the reason is %q, want %s and %q", r.Reason, c.word, c.says)
 			}
 			if answer, err := f.Answers(ctx); err != nil || answer != "1" {
@@ -118,7 +119,7 @@ func TestTwoJudges(t *testing.T) {
 			r := must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx,
 				edge(t, version, c.fault, c.gate), noDeltas)), outcome.RolledBack))
 			r = f.State("edge").Told(r)
-			if r.Word() != outcome.Gate || !strings.Contains(r.Reason, c.says) {
+			if r.Reason.Code() != reason.Gate || !strings.Contains(string(r.Reason), c.says) {
 				t.Errorf("the reason is %q, want %q", r.Reason, c.says)
 			}
 			answers(t, "2")
@@ -151,7 +152,7 @@ func TestVersionCommandsInABox(t *testing.T) {
 				"manifest.json": fmt.Sprintf(`{"component": "edge", "version": %q, "version_command": ["bin/edge"]}`, version)}
 			r := must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx,
 				must[string](t)(f.Bundle(ctx, version, files)))), outcome.Refused))
-			if r.Word() != outcome.VersionLie || !strings.Contains(r.Reason, c.says) {
+			if r.Reason.Code() != reason.VersionLie || !strings.Contains(string(r.Reason), c.says) {
 				t.Errorf("the reason is %q, want %q", r.Reason, c.says)
 			}
 			if out, err := f.Exec(ctx, "pgrep", "-f", "sleep 987"); err == nil {

@@ -25,7 +25,7 @@ import (
 // /etc/netns of this machine meanwhile.
 var stays = regexp.MustCompile(`^(/etc/(passwd|group|shadow|gshadow|subuid|subgid)-?|/etc/\.pwd\.lock|` +
 	`/etc/ld\.so\.cache|/etc/netns.*|/(opt|data)/sluice/box/.*|` +
-	`/opt/sluice/edge(/lock|/(result|seen|versions)\.json|/trust.*)?|/opt/sluice/host\.lock|` +
+	`/opt/sluice/edge(/lock|/(result|seen|versions)\.json|/trust.*)?|/opt/sluice/(host\.lock|copies\.json)|` +
 	`/(opt|data)/sluice/sluice/.*) `)
 
 // tree lists all files, links and folders of the box that are not its services' own, and what they hold.

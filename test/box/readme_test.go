@@ -21,21 +21,8 @@ import (
 // S3 bucket, from behind a door, and with `make install` in the place of the package.
 func TestReadme(t *testing.T) {
 	t.Parallel()
-	data, err := os.ReadFile("../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, chapter, found := strings.Cut(string(data), "## Two minutes to the first box")
-	chapter, _, ends := strings.Cut(chapter, "\n## ")
-	if !found || !ends {
-		t.Fatal("the README's chapter is not where it was")
-	}
+	chapter, script := readmeWalk(t)
 	const begin = "set -euo pipefail; export HOME=/root; cd\n"
-	script := ""
-	for _, m := range regexp.MustCompile("(?s)```\n(.*?)```").FindAllStringSubmatch(chapter, -1) {
-		script += m[1]
-	}
-	script = strings.ReplaceAll(script, "_amd64.deb", "_"+runtime.GOARCH+".deb")
 	change := func(old, new string) {
 		t.Helper()
 		if strings.Count(script, old) != 1 {
@@ -110,6 +97,24 @@ func TestReadme(t *testing.T) {
 			must[string](t)(b.Exec(ctx, "/usr/local/bin/sluice", "box"))
 		})
 	}
+}
+
+// readmeWalk returns the README's chapter on the first box, and its commands.
+func readmeWalk(t *testing.T) (chapter, script string) {
+	t.Helper()
+	data, err := os.ReadFile("../../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, chapter, found := strings.Cut(string(data), "## Two minutes to the first box")
+	chapter, _, ends := strings.Cut(chapter, "\n## ")
+	if !found || !ends {
+		t.Fatal("the README's chapter is not where it was")
+	}
+	for _, m := range regexp.MustCompile("(?s)```\n(.*?)```").FindAllStringSubmatch(chapter, -1) {
+		script += m[1]
+	}
+	return chapter, strings.ReplaceAll(script, "_amd64.deb", "_"+runtime.GOARCH+".deb")
 }
 
 // makeInstall runs `make install` into a box, with the programs that are built already.

@@ -95,6 +95,7 @@ func TestReleasedBoxForwardAndBack(t *testing.T) {
 				b.Copy(builtBundle(t), Operator+"/today.tar.zst")))
 			today := must[contract.Pointer](t)(f.Promote(ctx, Operator+"/today.tar.zst"))
 			f.changesPipeline(t, today)
+			operate("systemctl is-active sluice-probe; systemctl is-enabled sluice-probe; test -f /run/sluice-probe/diary.json")
 			bundle, _ := today.Payload.Current.For(contract.Here())
 			if row, err := f.row(ctx, layout.Pipeline); err != nil || len(bundle.Deltas) != 1 ||
 				row.Downloaded != bundle.Deltas[0].Size {
@@ -104,6 +105,8 @@ func TestReleasedBoxForwardAndBack(t *testing.T) {
 
 			back := must[contract.Pointer](t)(f.Rollback(ctx, layout.Pipeline))
 			f.changesPipeline(t, back)
+			operate(`test -z "$(find /etc/systemd/system /run -name 'sluice-probe*'; pgrep -u sluice-probe
+				systemctl list-units --plain --no-legend 'sluice-probe*')"`)
 			expectStarts(back, "1 hello secret\n2 hello secret\n")
 			// Today's pipeline has kept the data of version 1, and the old one puts it back.
 			expectStarts(must[contract.Pointer](t)(f.Rollback(ctx, "diary", "-with-data")), "1 hello secret\n1 hello secret\n")

@@ -87,7 +87,7 @@ func TestSecrets(t *testing.T) {
 	set(good)
 	must[struct{}](t)(struct{}{}, Until(ctx, "the box to say that it can't read it", RollTime, func() (bool, error) {
 		row, err := f.row(ctx, "vault")
-		return strings.Contains(row.Reason, "sluice set -again"), errors.Join(err, errors.New(row.Reason))
+		return strings.Contains(string(row.Reason), "sluice set -again"), errors.Join(err, errors.New(string(row.Reason)))
 	}))
 	if out := operate("y\n", "script", "-qec", strings.Join([]string{Operator + "/sluice", "trust", "accept", "-store",
 		f.Store, "-key", key}, " "), "/dev/null"); !strings.Contains(out, "sluice set -again") {

@@ -14,6 +14,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/test/sample"
 )
@@ -89,10 +90,13 @@ func (f *Fleet) onePipeline(t *testing.T, version, next string) {
 			t.Errorf("unit file %s is not that of %s", filepath.Base(path), version)
 		}
 	}
-	if failed := strings.TrimSpace(must[string](t)(f.Exec(ctx, "systemctl", "list-units", "--failed", "--no-legend",
-		"--plain", "sluice-*"))); failed != "" && !strings.HasPrefix(failed, "sluice-apply@sluice") {
-		t.Errorf("failed: %s", failed)
-	}
+	// A service that the broken pipeline could not start stays failed until its backoff has ended.
+	must[struct{}](t)(struct{}{}, Until(ctx, "no unit to be failed", RollTime, func() (bool, error) {
+		out, err := f.Exec(ctx, "systemctl", "list-units", "--failed", "--no-legend", "--plain", "sluice-*")
+		failed := strings.TrimSpace(out)
+		return err == nil && (failed == "" || strings.HasPrefix(failed, "sluice-apply@sluice")),
+			fmt.Errorf("failed: %s (%v)", failed, err)
+	}))
 	must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx,
 		must[string](t)(f.Bundle(ctx, "edge-"+next, sleeper("edge", next, "100ms"))))), outcome.Applied))
 	if f.running("edge") != next {
@@ -149,8 +153,9 @@ func TestBrokenPipelines(t *testing.T) {
 						program, builtVersion(t), fault.script)
 				})
 				r := must[contract.Result](t)(f.Ended(t.Context(), p))
-				if r.Outcome != outcome.RolledBack || r.Word() != outcome.Gate || !strings.Contains(r.Reason, "self-test") ||
-					program != "recover" && !strings.Contains(r.Reason, program) {
+				if r.Outcome != outcome.RolledBack || r.Reason.Code() != reason.Gate ||
+					!strings.Contains(string(r.Reason), "self-test") ||
+					program != "recover" && !strings.Contains(string(r.Reason), program) {
 					t.Fatalf("it ended as %s: %s", r.Outcome, r.Reason)
 				}
 				f.onePipeline(t, builtVersion(t), version)
@@ -185,7 +190,7 @@ func TestTrialIsPutBack(t *testing.T) {
 	must[struct{}](t)(struct{}{}, os.WriteFile(state.Path(layout.Trial), contract.EncodeRecord(trial), fs.FileMode(0o644)))
 	must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
-	if r.Word() != outcome.Gate || !strings.Contains(r.Reason, "did not bring a request to its end") {
+	if r.Reason.Code() != reason.Gate || !strings.Contains(string(r.Reason), "did not bring a request to its end") {
 		t.Errorf("the reason is %s", r.Reason)
 	}
 	f.onePipeline(t, builtVersion(t), "1")

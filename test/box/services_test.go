@@ -70,7 +70,8 @@ func (f *Fleet) shows(t *testing.T, component, state, reason string) {
 	t.Helper()
 	must[struct{}](t)(struct{}{}, Until(t.Context(), component+" to be "+state, RollTime, func() (bool, error) {
 		row, err := f.row(t.Context(), component)
-		return string(row.State) == state && strings.Contains(row.Reason, reason), errors.Join(err, fmt.Errorf("%+v", row))
+		return string(row.State) == state &&
+			strings.Contains(string(row.Reason), reason), errors.Join(err, fmt.Errorf("%+v", row))
 	}))
 }
 
@@ -107,12 +108,12 @@ func TestHowServicesEnd(t *testing.T) {
 		state, reason    string
 		again            bool // it runs again by itself
 	}{
-		{"exits 0", "do", "exit 0", "changed", "actor.service: stopped, or ended by itself", false},
+		{"exits 0", "do", "exit 0", "current", "", true},
 		{"exits 1", "do", "exit 1", "current", "", true},
 		{"exits 69", "do", "exit 69", "current", "", true},
 		{"exits 78", "do", "exit 78", "down", "actor.service: it exited 78: its configuration is wrong", false},
 		{"is ended by a signal", "do", "kill -SEGV $$", "current", "", true},
-		{"forks, and exits", "do", "sleep infinity & exit 0", "changed", "actor.service: stopped, or ended by itself", false},
+		{"forks, and exits", "do", "sleep infinity & exit 0", "current", "", true},
 		{"floods the log", "do", "seq 5000", "current", "", false},
 		{"ignores SIGTERM", "do", "trap '' TERM", "current", "", false},
 		{"ends again and again", "always", "echo out of cheese; exit 3", "looping", "it ended with exit status 3", false},

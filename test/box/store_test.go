@@ -2,12 +2,14 @@ package box
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // What keeps a box from its store, its owner sees in `sluice box`, with what to do; and
@@ -67,7 +69,7 @@ func TestTheStoreIsOff(t *testing.T) {
 	files["units/edge.service"] = strings.Replace(files["units/edge.service"], "Type=exec\n",
 		"Type=exec\nExecStartPre=/bin/sh -c 'until [ -e /srv/go ]; do sleep .1; done'\n", 1)
 	files["manifest.json"] = strings.Replace(files["manifest.json"], `"gate": {`,
-		`"gate": {"probes": [{"store": "2s"}], `, 1)
+		`"gate": {"probes": [{"store": "20s"}], `, 1)
 	p := must[contract.Pointer](t)(f.Promote(ctx, must[string](t)(f.Bundle(ctx, "edge2", files))))
 	must[struct{}](t)(struct{}{}, Until(ctx, "the new build to start", RollTime, func() (bool, error) {
 		is, err := f.Exec(ctx, "systemctl", "show", "-P", "SubState", "edge.service")
@@ -75,21 +77,18 @@ func TestTheStoreIsOff(t *testing.T) {
 	}))
 	must[string](t)(f.Exec(ctx, "sh", "-c", "mv /srv/bucket /srv/off && touch /srv/go"))
 	must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
-	for range outcome.MaxAttempts { // fetch has root asked once a minute
-		const stage = "sluice-stage@edge.service"
-		_, _ = f.Exec(ctx, "systemctl", "start", stage) // its exit status is looked at below
-		var shown string
-		// fetch may have started the next run by now, which has no status yet.
-		must[bool](t)(true, Until(ctx, "stage to end", RollTime, func() (ended bool, err error) {
-			shown, err = f.Exec(ctx, "systemctl", "show", "-p", "ExecMainCode,ExecMainStatus", stage)
-			return err == nil && !strings.Contains(shown, "ExecMainCode=0\n"), err
+	for range reason.MaxAttempts { // fetch has root asked once a minute, and heal comes by its timer
+		must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
+		// A run that has waited long for the lock leaves the work to the next, and one that fetch starts has no status yet.
+		must[bool](t)(true, Until(ctx, "stage to defer", RollTime, func() (bool, error) {
+			const stage = "sluice-stage@edge.service"
+			_, _ = f.Exec(ctx, "systemctl", "start", stage)
+			status, err := f.Exec(ctx, "systemctl", "show", "-P", "ExecMainStatus", stage)
+			return status == fmt.Sprintln(outcome.ExitDeferred), errors.Join(err, fmt.Errorf("it ended with %s", status))
 		}))
-		if !strings.Contains(shown, fmt.Sprintf("ExecMainStatus=%d\n", outcome.ExitDeferred)) {
-			t.Errorf("root was asked, and ended with %s", shown)
-		}
 	}
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
-	if r.Word() != outcome.Store || r.Attempt != 1 || f.running("edge") != "1" {
+	if r.Reason.Code() != reason.Store || r.Attempt != 1 || f.running("edge") != "1" {
 		t.Errorf("it runs %s: %+v", f.running("edge"), r)
 	}
 	must[string](t)(f.Exec(ctx, "mv", "/srv/off", "/srv/bucket"))

@@ -63,6 +63,15 @@ func (s System) install(upper string) error {
 		return errors.Join(installMinimalUnits(filepath.Join(lib, "system"), upper),
 			hide(filepath.Join(upper, "var/lib/apt/lists")))
 	}
+	return maskUnits(upper)
+}
+
+// maskUnits masks what a Stock box does not want.
+func maskUnits(upper string) error {
+	enabled := filepath.Join(upper, "etc/systemd/system")
+	if err := os.MkdirAll(enabled, 0o755); err != nil {
+		return err
+	}
 	for _, unit := range masked {
 		if err := os.Symlink(os.DevNull, filepath.Join(enabled, unit)); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // kvPackage makes a Debian package of a service, with the scripts that debhelper writes.
@@ -90,9 +91,10 @@ func TestTies(t *testing.T) {
 		name := "ties-" + string(contract.Sum([]byte(fmt.Sprint(files))))[:8]
 		return must[contract.Pointer](t)(f.Promote(ctx, must[string](t)(f.Bundle(ctx, name, files))))
 	}
-	ends := func(p contract.Pointer, o outcome.Outcome, word outcome.Word, says string) {
+	ends := func(p contract.Pointer, o outcome.Outcome, word reason.Code, says string) {
 		t.Helper()
-		if r := must[contract.Result](t)(f.Ended(ctx, p, o)); r.Word() != word || !strings.Contains(r.Reason, says) {
+		if r := must[contract.Result](t)(f.Ended(ctx, p, o)); r.Reason.Code() != word ||
+			!strings.Contains(string(r.Reason), says) {
 			t.Errorf("%s %s ended as %s: %s; want %s, and %q in it", p.Component, r.Version, r.Outcome, r.Reason, word, says)
 		}
 	}
@@ -100,21 +102,21 @@ func TestTies(t *testing.T) {
 	must[struct{}](t)(struct{}{}, f.Write("/etc/sluice/kv.conf",
 		"SLUICE_CHANNEL=stable\nSLUICE_ADOPT=/usr/lib/systemd/system/kv.service\n", 0o644))
 	ends(promote(site("1", "good")), outcome.Applied, "", "")
-	ends(promote(kv("1", "[]", "")), outcome.Applied, outcome.Package, "package kv-server")
+	ends(promote(kv("1", "[]", "")), outcome.Applied, reason.Package, "package kv-server")
 
 	pid := sh("systemctl show -P MainPID kv")
 	ends(promote(site("2", "good")), outcome.Applied, "", "")
 	if now, read := sh("systemctl show -P MainPID kv"), sh("cat /run/kv/read"); now != pid || read != "good 2" {
 		t.Errorf("it ran as %s, and now as %s with %q", pid, now, read)
 	}
-	ends(promote(site("3", "bad")), outcome.RolledBack, outcome.Gate, "kv, which needs site: kv.service: its reload")
+	ends(promote(site("3", "bad")), outcome.RolledBack, reason.Gate, "kv, which needs site: kv.service: its reload")
 	if got := sh("cat /etc/kv.conf /run/kv/read; cd /usr/bin; ls -d site*"); got != "good 2\ngood 2\nsite2" {
 		t.Errorf("after going back: %q", got)
 	}
 	sh("cp /bin/true /usr/bin/night") // the machine that makes the bundle has it
 	two := must[string](t)(f.Bundle(ctx, "ties-night", kv("2", "[]", `, "night.timer"`)))
 	sh("rm /usr/bin/night")
-	ends(must[contract.Pointer](t)(f.Promote(ctx, two)), outcome.RolledBack, outcome.Gate,
+	ends(must[contract.Pointer](t)(f.Promote(ctx, two)), outcome.RolledBack, reason.Gate,
 		"night.service, which can't start")
 
 	for _, how := range []string{"-r", "-P"} {
@@ -127,7 +129,7 @@ func TestTies(t *testing.T) {
 
 	ends(promote(kv("3", `"2"`, "")), outcome.Applied, "", "")
 	four := promote(site("4", "good"))
-	ends(four, outcome.Deferred, outcome.Needs, "kv 3 runs here and needs site 2")
+	ends(four, outcome.Deferred, reason.Needs, "kv 3 runs here and needs site 2")
 	f.shows(t, "site", "waiting", "promote a release of kv whose needs list 4")
 	_, err := f.Promote(ctx, must[string](t)(f.Bundle(ctx, "ties-jam", kv("4", `"4"`, ""))))
 	if err == nil || !strings.Contains(err.Error(), `"needs": {"site": ["2", "4"]}`) {

@@ -13,6 +13,7 @@ import (
 	"sluice/internal/fleet"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/store"
 	"sluice/internal/trust"
@@ -69,11 +70,11 @@ func TestTrustMovesAndPointersExpire(t *testing.T) {
 	}
 	must[contract.Result](t)(f.Ended(ctx, promote("2"), outcome.Applied))
 
-	sluice("hold")
+	must[string](t)(f.Exec(ctx, "systemctl", "stop", "sluice-fetch")) // or a fast box gets it in time
 	p := promote("3", "-expires", "1s")
 	time.Sleep(time.Until(p.Payload.ExpiresAt.Time)) // it is over
-	sluice("resume")
-	if r := must[contract.Result](t)(f.Ended(ctx, p, outcome.Deferred)); r.Word() != outcome.Expired {
+	must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-fetch"))
+	if r := must[contract.Result](t)(f.Ended(ctx, p, outcome.Deferred)); r.Reason.Code() != reason.Expired {
 		t.Errorf("%+v", r)
 	}
 	if f.running("edge") != "2" {
@@ -99,7 +100,7 @@ func TestTrustMovesAndPointersExpire(t *testing.T) {
 			return false, err
 		}
 		beat, err := signed.Heartbeat(data)
-		return strings.HasPrefix(beat.Components["edge"].Pending, string(outcome.BadSignature)), err
+		return strings.HasPrefix(string(beat.Components["edge"].Pending), string(reason.BadSignature)), err
 	})
 	if _, serr := os.Lstat(filepath.Join(f.Root, "srv/owned")); err != nil || serr == nil || f.running("edge") != "3" {
 		t.Errorf("runs %s: %v, %v", f.running("edge"), err, serr)

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"sluice/internal/contract"
-	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/test/released"
 )
 
@@ -153,7 +153,7 @@ func TestUpgradeFromFirstFormat(t *testing.T) {
 	pointer := u.run(environment + "command sluice update -file new.tar.zst -yes")
 	u.await(`grep -q '"rolled-back"' /opt/sluice/sluice/result.json && [ ! -e /opt/sluice/sluice/journal.json ]`)
 	if result := u.run("cat /opt/sluice/sluice/result.json"); !strings.Contains(result, "'sluice migrate'") ||
-		!strings.Contains(result, string(outcome.Gate)+": ") {
+		!strings.Contains(result, string(reason.Gate)+": ") {
 		t.Errorf("after %s the result is %s", pointer, result)
 	}
 	u.promoteHello()

@@ -61,10 +61,10 @@ func TestLastWords(t *testing.T) {
 				journald("CONT")
 			}
 			r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
-			if told := f.State("edge").Told(r).Reason; !strings.Contains(told, c.says) {
+			if told := f.State("edge").Told(r).Reason; !strings.Contains(string(told), c.says) {
 				t.Errorf("the reason is %q, want %q", told, c.says)
 			}
-			if strings.Contains(r.Reason, "no flux") || strings.Contains(r.Reason, "no cheese") {
+			if strings.Contains(string(r.Reason), "no flux") || strings.Contains(string(r.Reason), "no cheese") {
 				t.Errorf("everybody on the box can read %q", r.Reason)
 			}
 		})

@@ -1,6 +1,7 @@
-// Package bucket is an S3 bucket in memory, for tests that count what a client asks, and for benches that need a store
-// far away on a machine that has no network. It does what package store needs to read and write small objects.
-// How Sluice works with a real S3 server, tests show that use one.
+// Package bucket has the S3 stores of tests. A Server is a real one, and a Habit makes it behave as a provider does.
+//
+// A Bucket is one in memory, for tests that count what a client asks, and for benches that need a store far away on a
+// machine that has no network. It does what package store needs to read and write small objects.
 package bucket
 
 import (
@@ -143,12 +144,16 @@ func (b *Bucket) read(w http.ResponseWriter, r *http.Request, key string) {
 	http.ServeContent(struct{ http.ResponseWriter }{w}, r, "", o.at, bytes.NewReader(o.data))
 }
 
-func (b *Bucket) write(w http.ResponseWriter, r *http.Request, key string) {
-	body := io.Reader(r.Body)
+// payload reads the object in a PUT.
+func payload(r *http.Request) ([]byte, error) {
 	if strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-") { // each chunk is signed
-		body = httputil.NewChunkedReader(body)
+		return io.ReadAll(httputil.NewChunkedReader(r.Body))
 	}
-	data, err := io.ReadAll(body)
+	return io.ReadAll(r.Body)
+}
+
+func (b *Bucket) write(w http.ResponseWriter, r *http.Request, key string) {
+	data, err := payload(r)
 	if err != nil {
 		refuse(w, http.StatusBadRequest, "IncompleteBody")
 		return

@@ -25,17 +25,17 @@ func forEachRelease(t *testing.T, test func(t *testing.T, release released.Relea
 func TestStoredCopies(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release released.Release) {
 		if os.Getenv("GOLDEN") == "new" {
-			takeSnapshot(t, programsOf(t, release)).save(t)
+			takeSnapshot(t, programsOf(t, release), unreleased).save(t)
 		}
 		takeOver(t, loadSnapshot(t, release), programsOf(t, unreleased))
 	})
 }
 
-// A release takes over what today's programs have stored, with all of today's features in use.
+// A release takes over what today's programs have stored, with all of today's features in use that it can read.
 func TestReleasesReadToday(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release released.Release) {
 		old := programsOf(t, release)
-		takeOver(t, takeSnapshot(t, programsOf(t, unreleased)), old)
+		takeOver(t, takeSnapshot(t, programsOf(t, unreleased), release), old)
 	})
 }
 
@@ -110,7 +110,7 @@ func (w *world) finishRoll() {
 func TestMixedReleases(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release released.Release) {
 		old, today := programsOf(t, release), programsOf(t, unreleased)
-		s := takeSnapshot(t, old)
+		s := takeSnapshot(t, old, release)
 		for name, mix := range map[string]struct {
 			command, box programs
 			connect      func(w *world)
@@ -149,7 +149,7 @@ func TestMixedReleases(t *testing.T) {
 func TestPipelineForwardAndBack(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release released.Release) {
 		old, today := programsOf(t, release), programsOf(t, unreleased)
-		w := newWorld(t, old)
+		w := newWorld(t, old, release)
 		w.promotePipeline(old)
 		w.box.bin = filepath.Join(w.place(layout.Current, layout.Pipeline), "bin")
 		w.command = today
@@ -158,6 +158,31 @@ func TestPipelineForwardAndBack(t *testing.T) {
 			w.expectRunning(w.version)
 			w.advance()
 		}
+	})
+}
+
+// What a release can't read does not reach its boxes, and its command still shows the boxes that have it.
+func TestNewMinors(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release released.Release) {
+		if !slices.ContainsFunc(features, func(f feature) bool { return !atLeast(release, f.reader) }) {
+			return
+		}
+		old, today := programsOf(t, release), programsOf(t, unreleased)
+		w := loadSnapshot(t, release).restore(t, today, old)
+		w.finishRoll()
+		w.box = today // but its heartbeat is still that of the release
+		bundle := w.pack()
+		out, err := w.prepareSluice("update", "-file", bundle, "-yes").CombinedOutput()
+		w.expect("how the promote ends, after "+string(out), err, "exit status 1")
+		w.expectContains(string(out), "too old to read")
+
+		w.settle()
+		w.advance()
+		w.command = old
+		w.expectCurrent()
+		w.sluice("rollback", "notes", "-yes")
+		w.settle()
+		w.expect("the good version", w.linked(layout.Good, notes), 3)
 	})
 }
 

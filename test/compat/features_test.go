@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/test/released"
 )
@@ -16,6 +17,9 @@ type feature struct {
 	// The first release whose command has it, and the first whose box does. A new feature says `unreleased`, until a
 	// release has it. Left out, any will do.
 	command, box released.Release
+	// The first release that can read what it leaves, if it needs a new minor of a document. A world that is passed to an
+	// older one does without it.
+	reader released.Release
 
 	pack  func(r *recipe)             // what each version of notes has for it, if anything
 	use   func(w *world)              // what the operator does after promoting w.version, if anything
@@ -80,12 +84,29 @@ var features = []feature{
 			w.expectContains(w.sluice("status", "-json"), `"expires_at"`)
 		},
 	},
+	{ // a probe that is watched after the soak, and names its service
+		command: unreleased, box: unreleased, reader: unreleased,
+		pack: func(r *recipe) {
+			r.probe["watch"] = "restart"
+			r.probe["unit"] = "notes.service"
+		},
+		check: func(w *world, _ int) {
+			type probe struct{ Watch, Unit string }
+			m := decode[struct {
+				Schema string
+				Gate   struct{ Probes []probe }
+			}](w, w.read(filepath.Join(w.place(layout.Good, notes), contract.ManifestName)))
+			w.expect("the version of the manifest", m.Schema, "1.2")
+			w.expect("the probes", m.Gate.Probes, []probe{{"restart", "notes.service"}})
+		},
+	},
 }
 
-// featuresOf returns the features that a command and a box have, and all servers between them.
-func featuresOf(command, box, servers released.Release) []feature {
+// featuresOf returns the features that a command and a box have, and all servers between them, and that heir can read.
+func featuresOf(command, box, servers, heir released.Release) []feature {
 	return slices.DeleteFunc(slices.Clone(features), func(f feature) bool {
-		return !atLeast(command, f.command) || !atLeast(servers, f.command) || !atLeast(box, f.box)
+		return !atLeast(command, f.command) || !atLeast(servers, f.command) || !atLeast(box, f.box) ||
+			!atLeast(heir, f.reader)
 	})
 }
 

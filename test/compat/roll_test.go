@@ -61,6 +61,7 @@ type recipe struct {
 	version  int
 	manifest object
 	values   object // of the manifest
+	probe    object // of the manifest
 	service  []string
 	files    map[string]string
 }
@@ -68,16 +69,22 @@ type recipe struct {
 // promote promotes the next version of notes, with all features that command and box have.
 func (w *world) promote() {
 	w.t.Helper()
+	w.sluice("update", "-file", w.pack(), "-yes")
+}
+
+// pack returns the bundle of that version.
+func (w *world) pack() string {
+	w.t.Helper()
 	w.version++
-	w.used = featuresOf(w.command.release, w.box.release, w.oldest)
+	w.used = featuresOf(w.command.release, w.box.release, w.oldest, w.heir)
 	r := &recipe{
 		version: w.version,
 		manifest: object{"component": notes, "version": fmt.Sprint(w.version),
 			"platform":        contract.Any, // a stored copy serves on every machine
 			"version_command": []string{"bin/notes"},
-			"units":           object{"enable": []string{"notes.service"}, "restart": []object{{"unit": "notes.service"}}},
-			"gate":            object{"soak": "1ms", "probes": []object{{"exec": []string{"bin/probe"}}}}},
+			"units":           object{"enable": []string{"notes.service"}, "restart": []object{{"unit": "notes.service"}}}},
 		values:  object{},
+		probe:   object{"exec": []string{"bin/probe"}},
 		service: []string{"[Service]", "ExecStart=/bin/sleep infinity"},
 		files: map[string]string{
 			"bin/notes": fmt.Sprintln("#!/bin/sh\necho notes", w.version),
@@ -90,6 +97,7 @@ func (w *world) promote() {
 		}
 	}
 	r.manifest["values"] = r.values
+	r.manifest["gate"] = object{"soak": "1ms", "probes": []object{r.probe}}
 	r.files["units/notes.service"] = strings.Join(append(r.service, "[Install]", "WantedBy=multi-user.target\n"), "\n")
 
 	dir := filepath.Join(workFolder, fmt.Sprint("notes-", w.version))
@@ -102,7 +110,7 @@ func (w *world) promote() {
 		w.write(filepath.Join(dir, name), text, mode)
 	}
 	w.sluice("bundle", w.path(dir), "-o", w.path(dir+".tar.zst"))
-	w.sluice("update", "-file", w.path(dir+".tar.zst"), "-yes")
+	return w.path(dir + ".tar.zst")
 }
 
 // advance takes the box to the next version of notes, and sees all features work.

@@ -3,6 +3,7 @@ package compat
 import (
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -20,11 +21,7 @@ type server struct {
 // serve starts a server, which ends with the test.
 func (w *world) serve(home, program string, args ...string) server {
 	w.t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	w.must(err)
-	address := listener.Addr().String()
-	w.must(listener.Close())
-
+	address := w.freeAddress()
 	dir, err := os.MkdirTemp(w.path(workFolder), "tls-")
 	w.must(err)
 	authority := suite.NewAuthority(w.t)
@@ -32,7 +29,22 @@ func (w *world) serve(home, program string, args ...string) server {
 	s := server{"https://" + address, filepath.Join(dir, "ca.crt")}
 	w.must(os.WriteFile(s.caFile, authority.PEM, 0o644))
 
-	c := w.prepare(home, program, append(args, "-listen", address, "-health", "", "-cert", cert, "-tls-key", key)...)
+	args = append(args, "-listen", address, "-health", "", "-cert", cert, "-tls-key", key)
+	w.startServer(w.prepare(home, program, args...), address)
+	return s
+}
+
+func (w *world) freeAddress() string {
+	w.t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	w.must(err)
+	defer listener.Close()
+	return listener.Addr().String()
+}
+
+// start starts a program that runs as long as the test. The channel is closed when it has ended.
+func (w *world) start(c *exec.Cmd) <-chan struct{} {
+	w.t.Helper()
 	var log strings.Builder
 	c.Stderr = &log
 	w.must(c.Start())
@@ -44,17 +56,24 @@ func (w *world) serve(home, program string, args ...string) server {
 	w.t.Cleanup(func() {
 		<-ended
 		if w.t.Failed() {
-			w.t.Logf("%s: %s", program, &log)
+			w.t.Logf("%s: %s", c.Path, &log)
 		}
 	})
+	return ended
+}
+
+// startServer starts a program, and waits until it listens.
+func (w *world) startServer(c *exec.Cmd, address string) {
+	w.t.Helper()
+	ended := w.start(c)
 	for {
 		if connection, err := net.Dial("tcp", address); err == nil {
 			connection.Close()
-			return s
+			return
 		}
 		select {
 		case <-ended:
-			w.t.Fatalf("%s has ended", program)
+			w.t.Fatalf("%s has ended", c.Path)
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
@@ -95,12 +114,21 @@ func (w *world) useConsole(console, command programs) {
 // useDoor moves the box behind a door, with the token that was made when the world began.
 func (w *world) useDoor(door programs) {
 	w.t.Helper()
-	s := w.serve(workFolder, filepath.Join(door.bin, "sluice-door"), "-store", w.storeURL())
+	w.enrollAt(w.startDoor(door))
+	w.passThrough(door)
+}
+
+func (w *world) startDoor(door programs) server {
+	w.t.Helper()
+	return w.serve(workFolder, filepath.Join(door.bin, "sluice-door"), "-store", w.storeURL())
+}
+
+func (w *world) enrollAt(s server) {
+	w.t.Helper()
 	file := w.path(workFolder, "deployment.json")
 	w.sluice("init", "-box-store", s.url, "-o", file)
 	w.onBox("sluice", "enroll", file, "-token-file", w.path(doorToken), "-ca", s.caFile)
 	w.expectContains(w.onBox("sluice", "box", "-json"), s.url)
-	w.passThrough(door)
 }
 
 // passThrough notes that features have to pass a server of these programs from now on.

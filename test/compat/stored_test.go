@@ -19,21 +19,21 @@ import (
 // A snapshot is a world whose third roll of notes was cut, as a tar archive. That keeps modes, owners, links and empty
 // folders, which git would not.
 type snapshot struct {
-	maker released.Release
-	tar   []byte
+	maker, heir released.Release
+	tar         []byte
 }
 
 // historyFile has what `sluice history -json` printed before a snapshot was taken.
 const historyFile = "history.json"
 
-func takeSnapshot(t *testing.T, maker programs) snapshot {
-	w := newWorld(t, maker)
+func takeSnapshot(t *testing.T, maker programs, heir released.Release) snapshot {
+	w := newWorld(t, maker, heir)
 	w.cutRoll()
 	w.write(historyFile, w.sluice("history", "-json"), 0o644)
 	// systemd-sysusers leaves shadow and gshadow to root alone, and no program reads them.
 	archive := w.output(exec.Command("tar", "-c", "-C", w.dir, "--sort=name", "--format=posix", "--numeric-owner",
 		"--exclude=./"+workFolder, "--exclude=*shadow*", "."))
-	return snapshot{maker.release, []byte(archive)}
+	return snapshot{maker.release, heir, []byte(archive)}
 }
 
 // restore unpacks a snapshot for some programs to work on. It changes only what is bound to a place or to a time.
@@ -42,7 +42,8 @@ func (s snapshot) restore(t *testing.T, command, box programs) *world {
 	w.command = command
 	w.box = box
 	w.version = 3
-	w.used = featuresOf(s.maker, s.maker, s.maker)
+	w.heir = s.heir
+	w.used = featuresOf(s.maker, s.maker, s.maker, s.heir)
 	unpack := exec.Command("tar", "-xp", "--numeric-owner", "-C", w.dir)
 	unpack.Stdin = bytes.NewReader(s.tar)
 	w.output(unpack)
@@ -84,7 +85,7 @@ func loadSnapshot(t *testing.T, release released.Release) snapshot {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return snapshot{release, archive}
+	return snapshot{release, unreleased, archive}
 }
 
 func (s snapshot) save(t *testing.T) {

@@ -40,19 +40,21 @@ type world struct {
 	box     programs
 	home    string           // in which the command runs
 	oldest  released.Release // of console and door
+	heir    released.Release // the oldest that will take it over
 	version int              // of notes, as it was promoted last
 	used    []feature        // by that version
 }
 
 func emptyWorld(t *testing.T) *world {
-	w := &world{t: t, dir: tree.InMemory(t), home: operatorHome, oldest: unreleased}
+	w := &world{t: t, dir: tree.InMemory(t), home: operatorHome, oldest: unreleased, heir: unreleased}
 	w.must(os.MkdirAll(w.path(workFolder), 0o755))
 	return w
 }
 
 // newWorld has some programs make a deployment, whose box has gone through two versions of notes.
-func newWorld(t *testing.T, maker programs) *world {
+func newWorld(t *testing.T, maker programs, heir released.Release) *world {
 	w := emptyWorld(t)
+	w.heir = heir
 	w.command = maker
 	w.box = maker
 	w.must(os.Mkdir(w.path(storeFolder), 0o755))

@@ -148,7 +148,7 @@ func (d demo) step(ctx context.Context, what string, do func() (contract.Pointer
 	}
 	r = d.State(p.Component).Told(r)
 	say("  %s %s%s", r.Version, r.Outcome, because(r))
-	if !strings.Contains(r.Reason, reason) {
+	if !strings.Contains(string(r.Reason), reason) {
 		return fmt.Errorf("the reason is %q, and does not say %q", r.Reason, reason)
 	}
 	answer, err := d.Answers(ctx)
@@ -164,7 +164,7 @@ func (d demo) step(ctx context.Context, what string, do func() (contract.Pointer
 func because(r contract.Result) string {
 	switch {
 	case r.Reason != "":
-		return ": " + r.Reason
+		return ": " + string(r.Reason)
 	case r.Outcome == outcome.Applied && r.DownMS >= 0:
 		return fmt.Sprintf(" in %.1f s, no answer for %d ms of it", float64(r.TookMS)/1000, r.DownMS)
 	}

@@ -16,6 +16,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/trust"
 	"sluice/test/suite"
@@ -29,20 +30,20 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		p := w.promote(w.bundle("2", script("2")))
 		object := w.raw(p.Payload.Current.Artifacts[contract.Here()].Key)
 		m.answers(on("/bootstrap/", with(bytes.Repeat([]byte("evil"), len(object)/4+1)[:len(object)])))
-		w.step("fetch once", 69, string(outcome.DigestMismatch))
+		w.step("fetch once", 69, string(reason.DigestMismatch))
 		_, theirs := w.keypair("mallory")
 		forged := trust.Sign(contract.PointerLadder, w.evil(p).Encode(), theirs)
 		m.answers(on(pointerKey, with(forged.Encode())))
-		w.step("fetch once", 1, string(outcome.BadSignature))
+		w.step("fetch once", 1, string(reason.BadSignature))
 		// The name of the operator's key, and not its signature.
 		forged.Signatures[0].KeyID = trust.KeyID(w.key.Public().(ed25519.PublicKey))
 		m.answers(on(pointerKey, with(forged.Encode())))
-		w.step("fetch once", 1, string(outcome.BadSignature))
+		w.step("fetch once", 1, string(reason.BadSignature))
 		// A captured fetch and verify put it before root's feet.
 		w.must(os.WriteFile(w.state().Path(layout.Pointer), forged.Encode(), 0o640))
-		w.step("verify", 1, string(outcome.BadSignature))
+		w.step("verify", 1, string(reason.BadSignature))
 		w.asks("evil", w.evil(p).PromotedAt, false)
-		w.step("stage", 1, string(outcome.BadSignature))
+		w.step("stage", 1, string(reason.BadSignature))
 		w.must(os.Remove(w.state().Path(layout.Hint)))
 		w.must(os.Remove(w.state().Path(layout.Pointer)))
 		// The right pointer, and a tree that verify never saw.
@@ -51,7 +52,7 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		w.step("verify", 0, "")
 		w.must(os.WriteFile(filepath.Join(w.root.Tree("edge", "2"), "bin/edge"),
 			[]byte(strings.Replace(script("2"), "edge", "evil", 1)), 0o640))
-		w.step("stage", 69, string(outcome.DigestMismatch))
+		w.step("stage", 69, string(reason.DigestMismatch))
 		return "1"
 	},
 	"rollback": func(w *world, m *mallory) (runs string) {
@@ -63,13 +64,13 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		m.answers(on(pointerKey, with(old)))
 		w.step("fetch once", 0, "") // seen before: passed over without a word
 		w.must(os.WriteFile(w.state().Path(layout.Pointer), old, 0o640))
-		w.step("verify", 1, string(outcome.Replay))
+		w.step("verify", 1, string(reason.Replay))
 		w.asks("1", p.PromotedAt, false)
-		w.unchanged(func() { w.step("stage", 1, string(outcome.Replay)) })
+		w.unchanged(func() { w.step("stage", 1, string(reason.Replay)) })
 		w.holds("2")
 		// Nor when the box has lost what it had seen.
 		w.must(os.WriteFile(w.state().Path(layout.Seen), []byte("garbage"), 0o644))
-		w.step("stage", 1, string(outcome.Replay))
+		w.step("stage", 1, string(reason.Replay))
 		w.holds("2")
 		// Or its operator wants to: a rollback is a promote.
 		m.answers(nil)
@@ -106,7 +107,7 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		}
 		// What the stolen key signed counts no more.
 		m.answers(on(pointerKey, with(trust.Sign(contract.PointerLadder, p.Encode(), w.key).Encode())))
-		w.step("fetch once", 1, string(outcome.BadSignature))
+		w.step("fetch once", 1, string(reason.BadSignature))
 		m.answers(nil)
 		w.trustIs([]string{alice, w.own()}, []string{alice}, []string{"add", w.own() + ".pub"}) // found again
 		return "3"
@@ -124,8 +125,8 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		m.answers(on(pointerKey, with(frozen)))
 		w.step("fetch once", 0, "")
 		w.step("verify", 0, "")
-		w.step("stage", 69, string(outcome.Expired))
-		if r := w.result(); r.Outcome != outcome.Deferred || r.Word() != outcome.Expired {
+		w.step("stage", 69, string(reason.Expired))
+		if r := w.result(); r.Outcome != outcome.Deferred || r.Reason.Code() != reason.Expired {
 			w.t.Errorf("%+v", r)
 		}
 		w.step("fetch once", 0, "") // publishes it
@@ -175,7 +176,7 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 				w.t.Errorf("%s without an end: %s", part, out)
 			}
 			w.asks("2", p.PromotedAt, false)
-			w.step("stage", 69, string(outcome.Store))
+			w.step("stage", 69, string(reason.Store))
 			w.must(os.Remove(w.state().Path(layout.Hint)))
 			const buffers = 16 << 20 // of sockets and of HTTP, for each try
 			m.mu.Lock()
@@ -227,7 +228,7 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		m.answers(nil)
 		w.step("fetch once", 0, "")
 		w.step("verify", 0, "")
-		w.step("stage", 69, string(outcome.Needs))
+		w.step("stage", 69, string(reason.Needs))
 		w.step("fetch once", 0, "")
 		for _, r := range m.requests() {
 			if strings.Contains(r, "evil") {
@@ -243,43 +244,43 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		one := w.raw(w.current().Key)
 		canary := w.promote(w.bundle("canary", script("canary")), "-channel", "canary")
 		m.answers(on(pointerKey, with(w.raw("control/system/edge/canary.json"))))
-		w.step("fetch once", 1, string(outcome.WrongChannel))
+		w.step("fetch once", 1, string(reason.WrongChannel))
 		w.asks("canary", canary.PromotedAt, false)
-		w.step("stage", 1, string(outcome.WrongChannel))
+		w.step("stage", 1, string(reason.WrongChannel))
 		w.must(os.Remove(w.state().Path(layout.Hint)))
 		w.promote(w.bundle("2", script("2")))
 		m.answers(on("/bootstrap/edge/2/", with(one)))
-		w.step("fetch once", 69, string(outcome.DigestMismatch))
+		w.step("fetch once", 69, string(reason.DigestMismatch))
 		m.answers(nil)
 		w.step("fetch once", 0, "")
 		w.step("verify", 0, "")
 		program, err := os.ReadFile(filepath.Join(w.state().Set("1"), "bin/edge"))
 		w.must(err)
 		w.must(os.WriteFile(filepath.Join(w.root.Tree("edge", "2"), "bin/edge"), program, 0o640))
-		w.step("stage", 69, string(outcome.DigestMismatch))
+		w.step("stage", 69, string(reason.DigestMismatch))
 		manifest, err := os.ReadFile(filepath.Join(w.state().Set("1"), contract.ManifestName))
 		w.must(err)
 		w.must(os.WriteFile(filepath.Join(w.root.Tree("edge", "2"), contract.ManifestName), manifest, 0o640))
-		w.step("stage", 69, string(outcome.DigestMismatch))
+		w.step("stage", 69, string(reason.DigestMismatch))
 		_, other := w.keypair("elsewhere")
 		doc := trust.NewDocument(contract.At(time.Now()), other.Public().(ed25519.PublicKey))
 		doc.Payload.Number = 2
 		m.answers(on("/control/trust/2.json", with(trust.Sign(contract.TrustLadder, doc.Encode(), other).Encode())))
-		w.step("fetch once", 1, "trust document 2: "+string(outcome.BadSignature))
-		w.step("stage", 1, "trust document 2: "+string(outcome.BadSignature))
+		w.step("fetch once", 1, "trust document 2: "+string(reason.BadSignature))
+		w.step("stage", 1, "trust document 2: "+string(reason.BadSignature))
 		return "1"
 	},
 	"wrong software": func(w *world, m *mallory) (runs string) {
 		// Signed, and for somebody else: another component, another platform.
 		m.answers(on(pointerKey, with(w.raw("control/system/sluice/stable.json"))))
-		w.step("fetch once", 1, string(outcome.WrongComponent))
+		w.step("fetch once", 1, string(reason.WrongComponent))
 		w.asks("0", contract.At(time.Now()), false)
-		w.step("stage", 1, string(outcome.WrongComponent))
+		w.step("stage", 1, string(reason.WrongComponent))
 		w.must(os.Remove(w.state().Path(layout.Hint)))
 		m.answers(nil)
 		w.craft("plan9", func(m *contract.Manifest, _ *[]entry) { m.Platform = "plan9-mips" })
 		w.step("fetch once", 0, "")
-		w.step("verify", 1, string(outcome.BadBundle))
+		w.step("verify", 1, string(reason.BadBundle))
 		p := w.promote(w.bundle("2", script("2")))
 		here := p.Payload.Current.Artifacts[contract.Here()]
 		p.Payload.Current.Artifacts = map[contract.Platform]contract.Artifact{"plan9-mips": here}
@@ -287,7 +288,7 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		w.put(pointerKey, trust.Sign(contract.PointerLadder, p.Encode(), w.key).Encode())
 		w.step("fetch once", 0, "")
 		w.asks("2", p.PromotedAt, false)
-		w.step("stage", 1, string(outcome.NoArtifact))
+		w.step("stage", 1, string(reason.NoArtifact))
 		return "1"
 	},
 	"malicious mirror": func(w *world, m *mallory) (runs string) {
@@ -342,9 +343,9 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		for name, e := range map[string]contract.Envelope{"one of two": once, "the same twice": twice,
 			"and one that counts no more": former} {
 			m.answers(on(pointerKey, with(e.Encode())))
-			w.step("fetch once", 1, string(outcome.BadSignature))
+			w.step("fetch once", 1, string(reason.BadSignature))
 			w.asks("evil", evil.PromotedAt, false)
-			w.step("stage", 1, string(outcome.BadSignature))
+			w.step("stage", 1, string(reason.BadSignature))
 			if w.t.Failed() {
 				w.t.Fatal(name)
 			}
@@ -353,8 +354,8 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		doc := trust.NewDocument(contract.At(time.Now()), stolen.Public().(ed25519.PublicKey))
 		doc.Payload.Number = 3
 		m.answers(on("/control/trust/3.json", with(trust.Sign(contract.TrustLadder, doc.Encode(), stolen).Encode())))
-		w.step("fetch once", 1, "trust document 3: "+string(outcome.BadSignature))
-		w.step("stage", 1, "trust document 3: "+string(outcome.BadSignature))
+		w.step("fetch once", 1, "trust document 3: "+string(reason.BadSignature))
+		w.step("stage", 1, "trust document 3: "+string(reason.BadSignature))
 		m.answers(nil)
 		w.must(os.Remove(w.state().Path(layout.Hint)))
 		w.ok("sluice", "update", "-store", w.store.String(), "-key", alice+".key", "-key", bob+".key", "-file",
@@ -375,18 +376,18 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 			rw.Header().Set("Content-Length", fmt.Sprint(len(object)))
 			with(object[:len(object)/2])(rw, r)
 		}))
-		w.step("fetch once", 69, string(outcome.Store))
+		w.step("fetch once", 69, string(reason.Store))
 		w.unchanged(func() { w.step("verify", 0, "") })
 		m.answers(nil)
 		w.craft("3", func(_ *contract.Manifest, e *[]entry) { *e = nil })
 		w.step("fetch once", 0, "")
-		w.step("verify", 1, string(outcome.BadBundle))
+		w.step("verify", 1, string(reason.BadBundle))
 		w.craft("4", func(m *contract.Manifest, _ *[]entry) {
 			m.Needs = map[contract.Component]contract.OneOf{"sluice": {"1"}}
 		})
 		m.answers(on("/control/system/sluice/", func(w http.ResponseWriter, r *http.Request) { http.NotFound(w, r) }))
 		w.pipeline()
-		if r := w.result(); r.Outcome != outcome.Deferred || r.Word() != outcome.Needs {
+		if r := w.result(); r.Outcome != outcome.Deferred || r.Reason.Code() != reason.Needs {
 			w.t.Errorf("%+v", r)
 		}
 		m.answers(nil)
@@ -431,9 +432,9 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		_ = c.Wait()
 		// A captured verify does nothing, and says again and again that there is nothing to do.
 		w.asks("2", p.PromotedAt, true)
-		w.step("stage", 69, string(outcome.StaleHint))
+		w.step("stage", 69, string(reason.StaleHint))
 		w.asks("1", mustApplied(w).PromotedAt, true)
-		w.step("stage", 0, string(outcome.StaleHint))
+		w.step("stage", 0, string(reason.StaleHint))
 		w.holds("1")
 		w.must(os.Remove(w.state().Path(layout.Hint)))
 		m.answers(nil)
@@ -443,12 +444,8 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 
 func TestAttacks(t *testing.T) {
 	t.Parallel()
-	gateway := os.Getenv("VERSITYGW")
-	if gateway == "" {
-		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")
-	}
 	buckets := t.TempDir()
-	address := serveS3(t, gateway, buckets)
+	address := serveS3(t, buckets)
 	n := 0
 	for name, attack := range attacks {
 		n++

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -54,6 +55,8 @@ type tab struct {
 	scripts bool   // otherwise JavaScript is off, and he has to look again
 	keys    bool   // he has no mouse
 
+	unanswered atomic.Bool // requests may fail from now on. The browser notes each, some of them late
+
 	mu       sync.Mutex
 	mistakes []string
 }
@@ -88,6 +91,9 @@ func (p *tab) hear(event any) {
 	defer p.mu.Unlock()
 	switch e := event.(type) {
 	case *log.EventEntryAdded:
+		if e.Entry.Source == log.EntrySourceNetwork && p.unanswered.Load() {
+			return
+		}
 		// Whoever has not signed in gets the page to do so with 403, and the browser notes that.
 		if e.Entry.Level == log.EntryLevelError && !strings.Contains(e.Entry.Text, "status of 403") {
 			p.mistakes = append(p.mistakes, fmt.Sprintf("the browser says: %s (%s)", e.Entry.Text, e.Entry.URL))

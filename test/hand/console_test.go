@@ -242,12 +242,8 @@ func (d *desk) kill() {
 // and so it is: the history has one entry, the store has whole bundles, and boxes are told.
 func TestConsoleIsKilled(t *testing.T) {
 	t.Parallel()
-	gateway := os.Getenv("VERSITYGW")
-	if gateway == "" {
-		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")
-	}
 	buckets := t.TempDir()
-	m := newMallory(t, serveS3(t, gateway, buckets))
+	m := newMallory(t, serveS3(t, buckets))
 	w := &world{t: t, dir: t.TempDir(), bucket: filepath.Join(buckets, "bucket")}
 	w.must(os.Mkdir(w.bucket, 0o755))
 	w.deploy(s3URL("bucket", strings.TrimPrefix(m.URL, "http://")))

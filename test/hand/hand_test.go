@@ -28,6 +28,7 @@ import (
 	"sluice/internal/fleet"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/internal/store"
 	"sluice/internal/trust"
@@ -186,7 +187,16 @@ func (w *world) deploy(url string) {
 	w.name = cmp.Or(w.name, fmt.Sprint("d", deployments.Add(1)))
 	w.ok("sluice", "init", "-deployment", w.name, "-store", url, "-key", w.own()+".key", "-components", "edge=stable",
 		"-o", filepath.Join(w.dir, "deployment.json"))
-	// A pipeline without programs: they are run from here.
+	w.ok("sluice", "update", "-store", url, "-key", filepath.Join(w.dir, "key.key"), "-file", w.pipelineBundle(),
+		"-yes")
+	w.ok("sluice", "enroll", filepath.Join(w.dir, "deployment.json"), "-root", filepath.Join(w.dir, "box"),
+		"-label", "box-1")
+	w.open(url)
+}
+
+// pipelineBundle makes a bundle of the pipeline without programs: they are run from here.
+func (w *world) pipelineBundle() string {
+	w.t.Helper()
 	w.write("sluice/sysusers.d/sluice.conf", "u sluice-fetch -\nu sluice-verify -\nu sluice-pointer -\n", 0o644)
 	units, err := filepath.Glob("../../units/sluice-*")
 	w.must(err)
@@ -200,11 +210,7 @@ func (w *world) deploy(url string) {
 	w.write("sluice/manifest.json", `{"component": "sluice", "version": "0", "gate": {"soak": "1ms"},
 		"units": {"inert": [`+inert[1:]+`]}}`, 0o644)
 	w.ok("sluice", "bundle", filepath.Join(w.dir, "sluice"), "-o", filepath.Join(w.dir, "sluice.tar.zst"))
-	w.ok("sluice", "update", "-store", url, "-key", filepath.Join(w.dir, "key.key"), "-file",
-		filepath.Join(w.dir, "sluice.tar.zst"), "-yes")
-	w.ok("sluice", "enroll", filepath.Join(w.dir, "deployment.json"), "-root", filepath.Join(w.dir, "box"),
-		"-label", "box-1")
-	w.open(url)
+	return filepath.Join(w.dir, "sluice.tar.zst")
 }
 
 // open finds the parts of a world that has been made.
@@ -433,23 +439,23 @@ func TestWrongPointers(t *testing.T) {
 		data   []byte
 		verify int
 		stage  int
-		word   outcome.Word
+		word   reason.Code
 	}{
 		"oversized":      {padded(contract.MaxEnvelope + 1), 1, 69, ""},
-		"truncated":      {valid[:len(valid)/2], 1, 1, outcome.BadSignature},
-		"empty":          {nil, 1, 1, outcome.BadSignature},
-		"unsigned":       {trust.Sign(contract.PointerLadder, good.Encode()).Encode(), 1, 1, outcome.BadSignature},
-		"wrongly signed": {sign(same, other), 1, 1, outcome.BadSignature},
-		"wrong channel":  {sign(func(p *contract.Pointer) { p.Channel = "canary" }, w.key), 1, 1, outcome.WrongChannel},
+		"truncated":      {valid[:len(valid)/2], 1, 1, reason.BadSignature},
+		"empty":          {nil, 1, 1, reason.BadSignature},
+		"unsigned":       {trust.Sign(contract.PointerLadder, good.Encode()).Encode(), 1, 1, reason.BadSignature},
+		"wrongly signed": {sign(same, other), 1, 1, reason.BadSignature},
+		"wrong channel":  {sign(func(p *contract.Pointer) { p.Channel = "canary" }, w.key), 1, 1, reason.WrongChannel},
 		"wrong component": {sign(func(p *contract.Pointer) {
 			p.Component = "edgf"
 			p.Payload.Current.Artifacts = nil
 			p.Payload.History = []contract.Release{}
-		}, w.key), 1, 1, outcome.WrongComponent},
-		"replay": {sign(func(p *contract.Pointer) { p.PromotedAt = contract.At(old) }, w.key), 1, 1, outcome.Replay},
+		}, w.key), 1, 1, reason.WrongComponent},
+		"replay": {sign(func(p *contract.Pointer) { p.PromotedAt = contract.At(old) }, w.key), 1, 1, reason.Replay},
 		"a newer schema": {trust.Sign(contract.PointerLadder,
 			bytes.Replace(good.Encode(), []byte(`"schema": "1.0"`), []byte(`"schema": "1.7"`), 1), w.key).Encode(), 69, 69,
-			outcome.UpgradeNeeded},
+			reason.UpgradeNeeded},
 	} {
 		w.row(name, func(t *testing.T) {
 			w.must(os.WriteFile(w.state().Path(layout.Pointer), c.data, 0o640))
@@ -457,12 +463,12 @@ func TestWrongPointers(t *testing.T) {
 			w.putPointer(c.data)
 			// A hint that fits, whoever wrote it.
 			hint := contract.Hint{Schema: contract.One, Version: "2", PromotedAt: good.PromotedAt, SeenAt: good.PromotedAt}
-			if c.word == outcome.Replay {
+			if c.word == reason.Replay {
 				hint.PromotedAt = contract.At(old)
 			}
 			w.must(os.WriteFile(w.state().Path(layout.Hint), hint.Encode(), 0o640))
 			w.unchanged(func() { w.step("stage", c.stage, string(c.word)) })
-			if c.word != outcome.Replay { // fetch passes over what is old without a word
+			if c.word != reason.Replay { // fetch passes over what is old without a word
 				w.step("fetch once", c.verify, string(c.word))
 			}
 		})
@@ -475,7 +481,7 @@ func TestWrongPointers(t *testing.T) {
 	}
 	// Without a pointer in the store root defers.
 	w.must(os.Remove(filepath.Join(w.bucket, contract.PointerKey("edge", "stable", 1))))
-	w.unchanged(func() { w.step("stage", 69, string(outcome.Store)) })
+	w.unchanged(func() { w.step("stage", 69, string(reason.Store)) })
 	w.must(os.Remove(w.state().Path(layout.Pointer)))
 	w.step("verify", 0, "")
 }
@@ -500,20 +506,20 @@ func TestWrongHints(t *testing.T) {
 		word   string
 		but    string // a record that changes all the same
 	}{
-		"garbage": {[]byte("\x00\x01\x02"), 1, string(outcome.BadHint), ""},
-		"empty":   {nil, 1, string(outcome.BadHint), ""},
+		"garbage": {[]byte("\x00\x01\x02"), 1, string(reason.BadHint), ""},
+		"empty":   {nil, 1, string(reason.BadHint), ""},
 		"oversized": {append(slices.Clone(valid), bytes.Repeat([]byte(" "), contract.MaxHint-len(valid)+1)...), 1,
-			string(outcome.BadHint), ""},
-		"a path": {bytes.Replace(valid, []byte(`"2"`), []byte(`"../2"`), 1), 1, string(outcome.BadHint), ""},
+			string(reason.BadHint), ""},
+		"a path": {bytes.Replace(valid, []byte(`"2"`), []byte(`"../2"`), 1), 1, string(reason.BadHint), ""},
 		"a member too many": {bytes.Replace(valid, []byte(`"noop"`), []byte(`"channel": "x", "noop"`), 1), 1,
-			string(outcome.BadHint), ""},
+			string(reason.BadHint), ""},
 		"older than pointer": {hint(func(h *contract.Hint) {
 			h.PromotedAt = contract.At(h.PromotedAt.Add(-1))
-		}), 0, string(outcome.StaleHint), "seen.json"}, // root has seen the newer one
+		}), 0, string(reason.StaleHint), "seen.json"}, // root has seen the newer one
 		"newer than pointer": {hint(func(h *contract.Hint) {
 			h.PromotedAt = contract.At(h.PromotedAt.Add(1))
-		}), 69, string(outcome.Store), ""},
-		"another version": {hint(func(h *contract.Hint) { h.Version = "3" }), 0, string(outcome.StaleHint), "seen.json"},
+		}), 69, string(reason.Store), ""},
+		"another version": {hint(func(h *contract.Hint) { h.Version = "3" }), 0, string(reason.StaleHint), "seen.json"},
 	} {
 		w.row(name, func(*testing.T) {
 			w.must(os.WriteFile(w.state().Path(layout.Hint), c.data, 0o640))
@@ -651,7 +657,7 @@ func TestWrongBundles(t *testing.T) {
 			n++
 			w.craft(fmt.Sprint("bad", n), change)
 			w.step("fetch once", 0, "")
-			w.unchanged(func() { w.step("verify", 1, string(outcome.BadBundle)) })
+			w.unchanged(func() { w.step("verify", 1, string(reason.BadBundle)) })
 			if entries, _ := os.ReadDir(filepath.Join(w.state().Path(layout.Verified), fmt.Sprint("bad", n))); len(entries) > 0 {
 				t.Errorf("verify left %v", entries)
 			}
@@ -680,7 +686,7 @@ func TestWrongObjects(t *testing.T) {
 		"one byte more": append(slices.Clone(object), 0), "one byte less": object[:len(object)-1]} {
 		w.row(name, func(t *testing.T) {
 			w.must(os.WriteFile(path, data, 0o644))
-			w.unchanged(func() { w.step("fetch once", 69, string(outcome.DigestMismatch)) })
+			w.unchanged(func() { w.step("fetch once", 69, string(reason.DigestMismatch)) })
 			if left := slices.Collect(maps.Keys(w.tree(layout.Incoming))); slices.ContainsFunc(left, func(p string) bool {
 				return strings.HasSuffix(p, "bundle.unverified")
 			}) {
@@ -693,21 +699,21 @@ func TestWrongObjects(t *testing.T) {
 	// It changes between fetch and verify.
 	have := filepath.Join(w.root.Download("edge", "1"), "bundle.unverified")
 	w.must(os.WriteFile(have, changed, 0o640))
-	w.unchanged(func() { w.step("verify", 69, string(outcome.DigestMismatch)) })
+	w.unchanged(func() { w.step("verify", 69, string(reason.DigestMismatch)) })
 	w.must(os.WriteFile(have, object, 0o640))
 	w.step("verify", 0, "")
 	// It changes between verify and stage.
 	tree := filepath.Join(w.root.Tree("edge", "1"), "bin/edge")
 	w.must(os.WriteFile(tree, []byte(strings.Replace(script("1"), "edge", "EDGE", 1)), 0o640))
 	w.unchanged(func() {
-		w.step("stage", 69, string(outcome.DigestMismatch))
+		w.step("stage", 69, string(reason.DigestMismatch))
 	}, "seen.json", "result.json", "versions.json")
 	w.must(os.WriteFile(tree, []byte(script("1")), 0o640))
 	w.step("stage", 0, "")
 	// It is swapped after the copy.
 	set := filepath.Join(w.state().Set("1"), "bin/edge")
 	w.must(os.WriteFile(set, []byte(script("6")), 0o755))
-	w.unchanged(func() { w.step("apply", 69, string(outcome.DigestMismatch)) }, "result.json", "staged")
+	w.unchanged(func() { w.step("apply", 69, string(reason.DigestMismatch)) }, "result.json", "staged")
 	w.must(os.WriteFile(set, []byte(script("1")), 0o755))
 	w.must(os.WriteFile(w.state().Path(layout.Staged), nil, 0o644))
 	w.step("apply", 0, "")
@@ -727,8 +733,8 @@ func TestMutated(t *testing.T) {
 	w.craft("1", func(m *contract.Manifest, _ *[]entry) { m.VersionText = "edge" })
 	w.step("fetch once", 0, "")
 	w.step("verify", 0, "")
-	w.unchanged(func() { w.step("stage", 1, string(outcome.Mutated)) }, "seen.json", "result.json")
-	if r := w.result(); r.Outcome != outcome.Refused || r.Word() != outcome.Mutated || w.running() != "2" {
+	w.unchanged(func() { w.step("stage", 1, string(reason.Mutated)) }, "seen.json", "result.json")
+	if r := w.result(); r.Outcome != outcome.Refused || r.Reason.Code() != reason.Mutated || w.running() != "2" {
 		t.Errorf("%+v", r)
 	}
 	// Terminal: not even looked at again.
@@ -757,8 +763,8 @@ func TestVersionCommands(t *testing.T) {
 			w.step("fetch once", 0, "")
 			w.step("verify", 0, "")
 			w.step("stage", 0, "")
-			w.unchanged(func() { w.step("apply", 1, string(outcome.VersionLie)) }, "result.json", "staged")
-			if r := w.result(); r.Outcome != outcome.Refused || r.Word() != outcome.VersionLie || w.running() != "1" {
+			w.unchanged(func() { w.step("apply", 1, string(reason.VersionLie)) }, "result.json", "staged")
+			if r := w.result(); r.Outcome != outcome.Refused || r.Reason.Code() != reason.VersionLie || w.running() != "1" {
 				t.Errorf("%+v", r)
 			}
 			// Nothing of it runs any more.
@@ -800,7 +806,7 @@ func TestNeeds(t *testing.T) {
 	})
 	w.step("fetch once", 0, "")
 	w.step("verify", 0, "")
-	w.unchanged(func() { w.step("stage", 69, string(outcome.Needs)) }, "seen.json", "result.json", "versions.json")
+	w.unchanged(func() { w.step("stage", 69, string(reason.Needs)) }, "seen.json", "result.json", "versions.json")
 	w.craft("2", func(m *contract.Manifest, _ *[]entry) {
 		m.Needs = map[contract.Component]contract.OneOf{"sluice": {"0"}}
 	})
@@ -927,7 +933,7 @@ func TestDamagedOldSetIsBroughtAgain(t *testing.T) {
 	w.ok("sluice", "rollback", "edge", "-store", w.store.String(), "-key", filepath.Join(w.dir, "key.key"), "-yes")
 	w.step("fetch once", 0, "")
 	w.step("verify", 0, "")
-	w.step("stage", 69, string(outcome.StaleHint))    // and the damaged set is gone
+	w.step("stage", 69, string(reason.StaleHint))     // and the damaged set is gone
 	w.must(os.Remove(w.state().Path(layout.Pending))) // fetch begins anew; by itself it waits a little
 	w.must(os.Remove(w.state().Path(layout.Result)))
 	w.roll()
@@ -946,7 +952,7 @@ func TestEnrollAgain(t *testing.T) {
 	// Something stands where a file would go.
 	w.write("second/etc/sysusers.d/sluice.conf", "# mine", 0o644)
 	for range 2 {
-		if status, out := run(t, "sluice", args...); status != 1 || !strings.Contains(out, string(outcome.ForeignFile)) {
+		if status, out := run(t, "sluice", args...); status != 1 || !strings.Contains(out, string(reason.ForeignFile)) {
 			t.Errorf("exit status %d: %s", status, out)
 		}
 	}
@@ -973,7 +979,7 @@ func TestEnrollKnowsReplays(t *testing.T) {
 	w.must(os.WriteFile(filepath.Join(w.dir, "deployment.json"), d.Encode(), 0o644))
 	second := filepath.Join(w.dir, "second")
 	if status, out := run(t, "sluice", "enroll", filepath.Join(w.dir, "deployment.json"), "-root", second); status != 1 ||
-		!strings.Contains(out, string(outcome.Replay)) {
+		!strings.Contains(out, string(reason.Replay)) {
 		t.Errorf("exit status %d: %s", status, out)
 	}
 	if _, err := os.Lstat(layout.Root(second).Path(layout.Opt, "")); !errors.Is(err, fs.ErrNotExist) {
@@ -1001,7 +1007,7 @@ func TestDamagedGoodSetIsBroughtAgain(t *testing.T) {
 			w.step("fetch once", 0, "")
 			w.step("verify", 0, "")
 			w.step("stage", 0, "")
-			w.step("apply", 69, string(outcome.BadGoodSet))
+			w.step("apply", 69, string(reason.BadGoodSet))
 			w.unchanged(func() {
 				w.step("fetch once", 0, "")
 				w.step("verify", 0, "")

@@ -11,7 +11,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/fleet"
 	"sluice/internal/layout"
-	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/trust"
 )
 
@@ -45,11 +45,11 @@ func TestNoBoxGoesBackWhenAKeyIsRemoved(t *testing.T) {
 				w.put(pointerKey, pointer)
 				w.pipeline()
 				w.must(os.WriteFile(w.state().Path(layout.Pointer), pointer, 0o640)) // a captured fetch
-				w.step("verify", 1, string(outcome.Replay))
+				w.step("verify", 1, string(reason.Replay))
 				p, err := contract.Spoken.DecodePointer(mustPayload(w, pointer))
 				w.must(err)
 				w.asks(p.Payload.Current.Version, p.PromotedAt, false)
-				w.step("stage", 1, string(outcome.Replay))
+				w.step("stage", 1, string(reason.Replay))
 				if w.running() != name {
 					t.Errorf("an old pointer of %s: runs %s", filepath.Base(key), w.running())
 				}
@@ -206,10 +206,10 @@ func TestAKeyForOneChannel(t *testing.T) {
 		w.row("the box: "+name, func(t *testing.T) {
 			had, err := os.ReadFile(filepath.Join(w.bucket, lie.key))
 			w.put(lie.key, lie.data)
-			w.step("fetch once", 1, string(outcome.BadSignature))
+			w.step("fetch once", 1, string(reason.BadSignature))
 			w.asks("evil", contract.At(time.Now()), false)
 			if lie.key != "control/system/sluice/stable.json" {
-				w.step("stage", 1, string(outcome.BadSignature))
+				w.step("stage", 1, string(reason.BadSignature))
 			}
 			w.holds(w.running())
 			w.must(os.Remove(w.state().Path(layout.Hint)))

@@ -246,12 +246,8 @@ func (w *world) current() contract.Artifact {
 // behindMallory is a deployment in an S3 server of its own, with mallory on the way there.
 func behindMallory(t *testing.T) (*world, *mallory) {
 	t.Helper()
-	gateway := os.Getenv("VERSITYGW")
-	if gateway == "" {
-		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")
-	}
 	buckets := t.TempDir()
-	return intercepted(t, buckets, serveS3(t, gateway, buckets), "bucket")
+	return intercepted(t, buckets, serveS3(t, buckets), "bucket")
 }
 
 // intercepted is a deployment in a bucket of its own, whose box has mallory on its

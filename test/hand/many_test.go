@@ -37,6 +37,7 @@ type gate struct {
 	authority *suite.Authority
 	address   string
 	args      []string
+	env       []string // nil for that of the test
 	cmd       *exec.Cmd
 }
 
@@ -57,6 +58,7 @@ func openGate(w *world) *gate {
 func (g *gate) start() {
 	g.w.t.Helper()
 	g.cmd = exec.Command(filepath.Join(bin, "sluice-door"), g.args...)
+	g.cmd.Env = g.env
 	g.cmd.Stdout, g.cmd.Stderr = io.Discard, io.Discard
 	g.w.must(g.cmd.Start())
 	g.w.await("the door to open", func() bool {
@@ -328,14 +330,10 @@ func TestTwoHundredBoxes(t *testing.T) {
 func TestDoorIsKilled(t *testing.T) {
 	t.Parallel()
 	const boxes, size, kills = 8, 4 << 20, 3
-	gateway := os.Getenv("VERSITYGW")
-	if gateway == "" {
-		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")
-	}
 	w := &world{t: t, dir: t.TempDir()} // in front of a bucket; the other tests have a folder
 	w.bucket = filepath.Join(w.dir, "bucket")
 	w.must(os.Mkdir(w.bucket, 0o755))
-	w.deploy(s3URL("bucket", serveS3(t, gateway, w.dir)))
+	w.deploy(s3URL("bucket", serveS3(t, w.dir)))
 	noise := make([]byte, size)
 	f, err := os.Open("/dev/urandom")
 	w.must(err)

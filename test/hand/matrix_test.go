@@ -584,8 +584,8 @@ func TestWhoeverHoldsOnlyTheBucket(t *testing.T) {
 		return dir, "file://" + dir
 	}}}
 	s.must(os.Mkdir(filepath.Join(s.dir, "buckets"), 0o755))
-	if gateway := os.Getenv("VERSITYGW"); gateway != "" {
-		fields["s3"] = s.overS3(gateway)
+	if os.Getenv("VERSITYGW") != "" {
+		fields["s3"] = s.overS3()
 	}
 	for kind, f := range fields {
 		nth := 0
@@ -644,10 +644,10 @@ func TestWhoeverHoldsOnlyTheBucket(t *testing.T) {
 }
 
 // overS3 brings the bucket to an S3 server.
-func (s *siege) overS3(gateway string) *field {
+func (s *siege) overS3() *field {
 	dir := s.t.TempDir()
 	s.must(os.Mkdir(filepath.Join(dir, "prepared"), 0o755))
-	address := serveS3(s.t, gateway, dir)
+	address := serveS3(s.t, dir)
 	to, err := store.Open(s3URL("prepared", address))
 	s.must(err)
 	for _, prefix := range []string{"control/", "status/", "bootstrap/"} {

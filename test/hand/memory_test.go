@@ -4,14 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
+
+	"sluice/test/bucket"
 )
 
 // peaks is the most memory, in MiB, that a program may take while one of these artifacts
@@ -64,8 +64,8 @@ func TestPeakMemory(t *testing.T) {
 			w.ok("sluice", "bundle", filepath.Join(w.dir, "edge-1"), "-o", file)
 			w.promote(file)
 			store := w.store.String()
-			if gw := os.Getenv("VERSITYGW"); gw != "" { // the way of most boxes
-				store = s3URL("bucket", serveS3(t, gw, w.dir))
+			if os.Getenv("VERSITYGW") != "" { // the way of most boxes
+				store = s3URL("bucket", serveS3(t, w.dir))
 			}
 			for _, p := range peaks {
 				peak := w.peak(p.program, store)
@@ -107,31 +107,7 @@ func (w *world) peak(program, store string) int64 {
 // Who speaks to the S3 server.
 const s3User, s3Secret = "operator", "operator-secret"
 
-func s3URL(bucket, address string) string {
-	return fmt.Sprintf("s3://%s?region=us-east-1&endpoint=http://%s", bucket, address)
-}
+var s3URL = bucket.URL
 
 // serveS3 serves the buckets of a folder, and returns the address.
-func serveS3(t *testing.T, gateway, dir string) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := l.Addr().String()
-	l.Close()
-	c := exec.Command(gateway, "--access", s3User, "--secret", s3Secret, "--port", address, "--quiet", "posix", dir)
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Process.Kill(); _ = c.Wait() })
-	for end := time.Now().Add(awaitTime); time.Now().Before(end); {
-		if conn, err := net.Dial("tcp", address); err == nil {
-			conn.Close()
-			return address
-		}
-		time.Sleep(50 * time.Millisecond) // it is starting
-	}
-	t.Fatal("the S3 server does not start")
-	return ""
-}
+func serveS3(t *testing.T, dir string) string { return bucket.Serve(t, dir).Address }

@@ -151,14 +151,12 @@ func TestConsoleGoesAway(t *testing.T) {
 	p := signIn(w, browse(t), d, "owner", true, false)
 	p.press("button", "Roll back")
 	p.see("button", "Yes")
+	p.unanswered.Store(true)
 	d.kill()
 	p.see("", "There has been no answer since")
 	d.start()
 	p.see("textbox", "Your token")
 	p.see("", "it has stopped what ran for you")
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mistakes = nil // the browser notes each request that nobody has answered
 }
 
 // story is a release that some boxes don't keep.

@@ -173,9 +173,14 @@ func TestQuestionShowsTheAnswer(t *testing.T) {
 		"All boxes begin within 1m.") {
 		t.Errorf("three boxes don't begin one after the other: %s", out)
 	}
-	if out := asks("rollback", "edge"); !strings.Contains(out, "edge on stable: 2 → 1") ||
-		!strings.Contains(out, "restarts  edge.service") || !strings.Contains(out, "begins    at once") {
-		t.Error(out)
+	w.report(contract.Heartbeat{Label: "b", Components: map[contract.Component]contract.ComponentStatus{
+		"edge": {Channel: "stable", Running: "2"}}})
+	plan = w.ok("sluice", append([]string{"rollback", "edge", "-plan"}, key...)...)
+	for _, out := range []string{plan, asks("rollback", "edge")} {
+		if !strings.Contains(out, "edge on stable: 2 → 1") || !strings.Contains(out, "restarts  edge.service on b") ||
+			!strings.Contains(out, "begins    at once") {
+			t.Error(out)
+		}
 	}
 	const nobody = "warning: edge 2 reaches no box for now"
 	for _, label := range []contract.Label{"a", "b", "c"} {

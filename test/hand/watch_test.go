@@ -14,6 +14,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/reason"
 	"sluice/internal/record"
 	"sluice/test/signed"
 )
@@ -47,12 +48,8 @@ func (w *world) heavy(version string) string {
 // Each row is a store, or a way to it, that is poor; what it promotes has to arrive.
 func TestPoorStores(t *testing.T) {
 	t.Parallel()
-	gateway := os.Getenv("VERSITYGW")
-	if gateway == "" {
-		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")
-	}
 	buckets := t.TempDir()
-	address := serveS3(t, gateway, buckets)
+	address := serveS3(t, buckets)
 	// piece answers with part of the object of edge 2, as often as pause lets it.
 	piece := func(w *world, size int, pause time.Duration) http.HandlerFunc {
 		object, err := os.ReadFile(filepath.Join(w.dir, "edge-2.tar.zst"))
@@ -92,7 +89,7 @@ func TestPoorStores(t *testing.T) {
 			w.promote(file)
 			w.await("the heartbeat to tell of it", func() bool {
 				beat, err := signed.Heartbeat(w.raw(w.status()))
-				return err == nil && beat.Components["edge"].Pending == string(contract.WaitBundle)
+				return err == nil && beat.Components["edge"].Pending.Code() == reason.Downloading
 			})
 			manifest, err := os.ReadFile(filepath.Join(w.dir, "sluice/manifest.json"))
 			w.must(err)

@@ -121,12 +121,8 @@ func putBack(w *world, _ *mallory) {
 // Each fault has a reason of its own, and none is unknown.
 func TestWhy(t *testing.T) {
 	t.Parallel()
-	gateway := os.Getenv("VERSITYGW")
-	if gateway == "" {
-		t.Skip("VERSITYGW does not name the S3 server: `make test` builds it")
-	}
 	buckets := t.TempDir()
-	address := serveS3(t, gateway, buckets)
+	address := serveS3(t, buckets)
 	if len(faults) < 20 {
 		t.Errorf("only %d faults", len(faults))
 	}

@@ -49,6 +49,9 @@ type Manager struct {
 	lives int
 	read  map[string]string // what a unit has read, by its name
 	boots bool              // what is active has only been queued by the boot
+
+	barrier systemd.Barrier // the last one that was raised
+	copying []string        // services that wait for a command
 }
 
 // Calls returns what was called, in order.
@@ -192,7 +195,8 @@ func (r *Manager) Reload(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, u := range r.units { // a start that is queued ends if there is no file any more
-		if _, err := os.Lstat(r.Root.Join(r.file(name))); r.boots && err != nil {
+		transient := name == r.barrier.Name
+		if _, err := os.Lstat(r.Root.Join(r.file(name))); r.boots && err != nil && !transient {
 			u.ActiveState, u.SubState = "inactive", "dead"
 		}
 	}
@@ -262,6 +266,9 @@ func (r *Manager) begin(op, name string) (string, error) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if slices.Contains(r.barred(), name) {
+		return systemd.JobTimeout, nil
+	}
 	u := r.unit(name)
 	r.lives++
 	u.ActiveState, u.SubState, u.Result = "active", "running", "success"
@@ -287,7 +294,10 @@ func (r *Manager) own(name string) error {
 	if err != nil {
 		return nil
 	}
-	target, _ := os.Readlink(r.Root.Path(layout.Current, string(r.Component)))
+	target, err := os.Readlink(r.Root.Path(layout.Current, string(r.Component)))
+	if err != nil {
+		return nil
+	}
 	for _, folder := range sdunit.State(data) {
 		db, version := r.Root.Join(filepath.Join(folder, "db")), filepath.Base(target)
 		if is, err := os.ReadFile(db); err == nil && string(is) >= version {
@@ -352,10 +362,15 @@ func (r *Manager) Stop(_ context.Context, unit string) error {
 // Run is recorded, by the program's name.
 func (r *Manager) Run(ctx context.Context, c systemd.Command) (systemd.Output, error) {
 	for _, u := range c.Stops {
+		if !slices.Contains(r.Barred(), u) {
+			return systemd.Output{}, fmt.Errorf("no barrier keeps %s from starting again", u)
+		}
 		if err := r.Stop(ctx, u); err != nil {
 			return systemd.Output{}, err
 		}
 	}
+	r.bar(c.Stops)
+	defer r.bar(nil)
 	what := filepath.Base(c.Argv[0])
 	if c.Input != "" { // the same program removes and makes
 		what = strings.Join(append([]string{what}, c.Argv[1:]...), " ")
@@ -402,13 +417,18 @@ func (r *Manager) Tail(_ context.Context, u systemd.Unit, _ int) (string, error)
 	return "log of " + u.Name, nil
 }
 
+// LoggedEnding has no journal to ask.
+func (r *Manager) LoggedEnding(context.Context, systemd.Unit) systemd.Ending {
+	return systemd.EndingUnknown
+}
+
 // Clone returns a manager in the same state, of another tree: what a test
 // goes on with after a process has died.
 func (r *Manager) Clone(root layout.Root) *Manager {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := &Manager{Root: root, Component: r.Component, lives: r.lives, units: map[string]*systemd.Unit{},
-		read: maps.Clone(r.read), boots: r.boots}
+		read: maps.Clone(r.read), boots: r.boots, barrier: r.barrier}
 	for name, u := range r.units {
 		copied := *u
 		c.units[name] = &copied

@@ -15,21 +15,25 @@ var documents = []document{
 	{"applied", "records", ".schema .manifest_sha256 .at"},
 	{"boxes", "boxes", ".payload.boxes"},
 	{"contact", "records", ".schema .trouble"},
+	{"copies", "", ".schema .owners"},
 	{"deployment", "trust", ".store .trust"},
 	{"downloads", "records", ".schema .promotes"},
 	{"drift", "records", ".schema .set_damaged"},
 	{"enrolment", "enrolment", ".payload.heartbeat"},
 	{"envelope", "envelope", ".payloadType"},
+	{"excused", "records", ".schema .excused"},
 	{"heartbeat", "heartbeat", ".schema .speaks .components"},
 	{"hint", "hint", ".schema .noop"},
 	{"journal", "records", ".schema .was_active"},
 	{"manifest", "manifest", ".schema .version_command"},
 	{"pending", "records", ".schema .waited_ms"},
 	{"pointer", "pointer", ".payload.current"},
+	{"probe-report", "records", ".schema .probes"},
 	{"result", "records", ".schema .took_ms"},
 	{"saved-setting", "", ".path .exists"},
 	{"seen", "records", ".schema .channels"},
-	{"staged", "records", ".schema .manifest_sha256 !.at"},
+	{"self-check", "", ".at .faults"},
+	{"staged", "records", ".schema .manifest_sha256 !.at !.excused"},
 	{"tokens", "records", ".schema .tokens"},
 	{"trial", "records", ".schema .prior"},
 	{"trust", "trust", ".payload.families"},
@@ -55,19 +59,25 @@ var outputs = map[string]string{
 	"console answer me": ".label .role",
 }
 
-// vocabularies are sets of words that programs branch on.
+// inputs are JSON that other people's programs write, and Sluice only reads. They promise nothing.
+var inputs = map[string]string{
+	"journalctl -o json": ".MESSAGE ._PID",
+}
+
+// vocabularies are sets of words that programs branch on. Of entries with a |, the first counts that a tree has: sets
+// that a release keeps apart may be one set today.
 var vocabularies = map[string]string{
 	"action":     "promote rollback !update",
 	"code":       "current spread stuck gate",
-	"event":      "failed expires",
+	"event":      "failed expires well",
 	"node-state": "up drifted",
 	"outcome":    "applied noted",
 	"phase":      "gated reverted",
-	"reason":     "bad-signature gate !current",
+	"reason":     "bad-signature gate !current | bad-signature gate",
 	"role":       "viewer owner",
-	"state":      "current waiting",
+	"state":      "current waiting !gate",
 	"verdict":    "good bad",
-	"wait":       "spread asked !current",
+	"wait":       "spread asked !current | spread asked",
 }
 
 // reservedNames recognizes the names that no component can have.

@@ -71,6 +71,9 @@ func (s source) listJSON(t *testing.T, l listing) {
 			}
 		}
 	}
+	for name, entry := range inputs {
+		recognize(name, entry)
+	}
 	for _, place := range sortedKeys(f.shapes) {
 		if !known[place] {
 			t.Errorf("%s: no entry of test/surface/catalog.go recognizes this JSON", place)

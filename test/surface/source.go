@@ -135,10 +135,14 @@ func (s source) listWords(t *testing.T, l listing) {
 	constants := s.constantGroups()
 	literals := s.literalGroups()
 	for name, entry := range vocabularies {
-		others := func(group map[string]bool) bool { return !recognizes(entry, group) }
-		found := slices.DeleteFunc(slices.Clone(constants), others)
-		if len(found) == 0 {
-			found = slices.DeleteFunc(slices.Clone(literals), others)
+		var found []map[string]bool
+		for alternative := range strings.SplitSeq(entry, "|") {
+			others := func(group map[string]bool) bool { return !recognizes(alternative, group) }
+			for _, groups := range [][]map[string]bool{constants, literals} {
+				if len(found) == 0 {
+					found = slices.DeleteFunc(slices.Clone(groups), others)
+				}
+			}
 		}
 		if len(found) > 1 {
 			t.Errorf("catalog.go: %q does not tell the words of %s from others: %v", entry, name, found)

@@ -1,0 +1,156 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"sluice/internal/fleet"
+	"sluice/internal/program"
+	"sluice/internal/store"
+)
+
+// How often -watch looks for events and metrics, and after how long a store that does not answer is lost.
+const (
+	monitorEvery = 30 * time.Second
+	surveyTime   = 10 * time.Minute
+)
+
+// A monitor looks at the boxes for those who don't run `sluice status` themselves: it tells events, and writes metrics.
+type monitor struct {
+	hook, command, metrics string
+
+	notifier fleet.Notifier
+	looks    int // so far
+	failures int // of the last looks, in a row
+}
+
+func newMonitor(set *flag.FlagSet) *monitor {
+	m := &monitor{}
+	set.StringVar(&m.hook, "notify", "", "POST what somebody has to know to this `URL`, as JSON; keep a secret one in "+
+		"SLUICE_NOTIFY")
+	set.StringVar(&m.command, "exec", "", "run this shell `command` for it, with the JSON on its standard input")
+	// Not -fleet-metrics: whoever has exported SLUICE_METRICS for `sluice box` must still get a table here.
+	set.StringVar(&m.metrics, "fleet-metrics", "",
+		"write metrics to this `file`, for the textfile collector of node_exporter")
+	return m
+}
+
+func (m *monitor) notifies() bool { return m.hook != "" || m.command != "" }
+
+// A surveyor looks at a deployment. It returns an error if it can't even say which one that is.
+type surveyor func(context.Context) (fleet.Survey, error)
+
+// surveyor opens the deployment for each look, because the keys that count may change.
+func (a *access) surveyor() surveyor {
+	warned := map[string]bool{}
+	return func(ctx context.Context) (fleet.Survey, error) {
+		begun := time.Now()
+		op, failure := a.read(ctx)
+		if failure == nil {
+			op.Tell = func(text string) {
+				if !warned[text] {
+					tell(text)
+				}
+				warned[text] = true
+			}
+			return op.Survey(ctx), nil
+		}
+		home, err := a.home(ctx)
+		if err != nil {
+			return fleet.Survey{}, failure
+		}
+		name := "" // what is no URL of a store may have a secret
+		if s, err := store.Open(cmp.Or(a.store, home.Deployment.Store)); err == nil {
+			name = s.String()
+		}
+		return home.FailedSurvey(name, begun, failure)
+	}
+}
+
+// run looks once, and with watch goes on.
+func (m *monitor) run(ctx context.Context, survey surveyor, watch bool) error {
+	if err := m.prepare(); err != nil {
+		return err
+	}
+	if !watch {
+		return m.look(ctx, survey)
+	}
+	logged := ""
+	return again(ctx, monitorEvery, func() error {
+		err := m.look(ctx, survey)
+		var deaf *fleet.ListenerError
+		switch {
+		case err == nil:
+			logged = ""
+		case m.looks == 1, errors.As(err, &deaf), ctx.Err() != nil:
+			return err
+		case err.Error() != logged: // the store may answer the next time
+			logged = err.Error()
+			tell(logged)
+		}
+		program.Ready()
+		return nil
+	})
+}
+
+func (m *monitor) prepare() error {
+	if m.hook != "" {
+		hook, err := fleet.Hook(m.hook)
+		if err != nil {
+			return err
+		}
+		m.notifier.Listeners = append(m.notifier.Listeners, hook)
+	}
+	if m.command != "" {
+		m.notifier.Listeners = append(m.notifier.Listeners, fleet.Command(m.command))
+	}
+	if m.metrics != "" {
+		return nameable(m.metrics)
+	}
+	return nil
+}
+
+// look takes one survey, and passes it on. That the store is lost is passed on, too, and is an error.
+func (m *monitor) look(ctx context.Context, survey surveyor) error {
+	m.looks++
+	limited, cancel := context.WithTimeout(ctx, surveyTime)
+	defer cancel()
+	s, err := survey(limited)
+	if err != nil || ctx.Err() != nil { // a look that somebody has stopped says nothing of the store
+		return cmp.Or(err, s.Err, ctx.Err())
+	}
+	m.failures++
+	if s.Err == nil {
+		m.failures = 0
+	}
+	errs := []error{s.Err}
+	if m.metrics != "" {
+		errs = append(errs, writeMetrics(m.metrics, s.Metrics()))
+	}
+	blip := m.failures == 1 && m.looks > 1 // the next look will show whether it lasts
+	if m.notifies() && !blip {
+		events, err := m.notifier.Notify(ctx, s)
+		for _, e := range events {
+			program.Printf("told: %s\n", e.Text)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// writeMetrics replaces a file for the textfile collector of node_exporter, atomically.
+func writeMetrics(file string, metrics prometheus.Gatherer) error {
+	if err := nameable(file); err != nil {
+		return err
+	}
+	if err := prometheus.WriteToTextfile(file, metrics); err != nil {
+		return fmt.Errorf("writing %q: %w", file, cmp.Or(errors.Unwrap(err), err)) // without the temporary name
+	}
+	return nil
+}

@@ -1,0 +1,50 @@
+package apply
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/systemd"
+)
+
+// A hanging manager has exec probes that take a while, and notes when the last one ended.
+type hanging struct {
+	systemd.Manager
+	takes time.Duration
+	ended time.Time
+}
+
+func (h *hanging) Run(ctx context.Context, c systemd.Command) (systemd.Output, error) {
+	time.Sleep(h.takes) // time is the subject: it must pass while the processor is idle
+	h.ended = time.Now()
+	return h.Manager.Run(ctx, c)
+}
+
+// While root rests it sees no service die, and begins no repair that a hold has kept waiting. The test is not parallel:
+// the processor time of others would count.
+func TestRootDoesNotRestForHavingWaited(t *testing.T) {
+	b := newBox(t)
+	b.stage("1", map[string]string{"bin/check": "#!/bin/sh\n"}, func(m *contract.Manifest) {
+		m.Gate.Probes = []contract.Probe{{Exec: []string{"bin/check"}, Watch: contract.WatchRestart}}
+	})
+	b.must(b.apply())
+	manager := &hanging{Manager: b.manager, takes: time.Second}
+	a := b.applier()
+	a.Auto = true
+	a.Manager = manager
+	b.must(a.Repair(t.Context(), false))
+	if rested := time.Since(manager.ended); rested >= restShare*manager.takes {
+		t.Errorf("it has rested for %s", rested)
+	}
+}
+
+func TestRestIsBounded(t *testing.T) {
+	for used, want := range map[time.Duration]time.Duration{100 * time.Millisecond: 900 * time.Millisecond,
+		time.Minute: maxRest} {
+		if got := restAfter(used); got != want {
+			t.Errorf("after %s it rests for %s, want %s", used, got, want)
+		}
+	}
+}

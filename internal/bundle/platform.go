@@ -1,0 +1,96 @@
+package bundle
+
+import (
+	"debug/elf"
+	"debug/macho"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"sluice/internal/contract"
+)
+
+// machines are the processors of Linux programs, as Go names them.
+var machines = map[elf.Machine]string{
+	elf.EM_X86_64: "amd64", elf.EM_386: "386", elf.EM_AARCH64: "arm64", elf.EM_ARM: "arm",
+	elf.EM_RISCV: "riscv64", elf.EM_S390: "s390x", elf.EM_PPC64: "ppc64le", elf.EM_LOONGARCH: "loong64",
+}
+
+// platformOf returns the platform that a Linux program is built for; "" for a script or any other file.
+func platformOf(name string) contract.Platform {
+	f, err := elf.Open(name)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	if machine, known := machines[f.Machine]; known {
+		return contract.Platform("linux-" + machine)
+	}
+	return ""
+}
+
+// isForMacOS reports whether a file is a program or a library for macOS, for one processor or for several.
+func isForMacOS(name string) bool {
+	if f, err := macho.Open(name); err == nil {
+		return f.Close() == nil
+	}
+	f, err := macho.OpenFat(name)
+	return err == nil && f.Close() == nil
+}
+
+// errForMacOS is what somebody is told who has forgotten to cross-compile.
+func errForMacOS(path string) error {
+	return fmt.Errorf("%q is built for macOS, and boxes run Linux: build it for them, in Go with GOOS=linux and the "+
+		"GOARCH of your boxes", path)
+}
+
+// inferPlatform returns the platform of a build whose manifest names none, for a machine that can't be a box itself.
+// The programs in bin/ decide. Without any, all other files do: a package of Node.js may have a library for each
+// platform.
+func inferPlatform(dir string, files []contract.File) (contract.Platform, error) {
+	inBin := slices.DeleteFunc(slices.Clone(files), func(f contract.File) bool {
+		return !strings.HasPrefix(f.Path, "bin/")
+	})
+	for _, candidates := range [][]contract.File{inBin, files} {
+		if platform, err := commonPlatform(dir, candidates); err != nil || platform != contract.Any {
+			return platform, err
+		}
+	}
+	return contract.Any, nil
+}
+
+// commonPlatform returns the one platform that some files are built for; Any if none of them is compiled.
+func commonPlatform(dir string, files []contract.File) (contract.Platform, error) {
+	examples := map[contract.Platform]string{}
+	var forMacOS string
+	for _, f := range files {
+		name := filepath.Join(dir, filepath.FromSlash(f.Path))
+		if platform := platformOf(name); platform != "" {
+			examples[platform] = f.Path
+		} else if forMacOS == "" && isForMacOS(name) {
+			forMacOS = f.Path
+		}
+	}
+	switch found := slices.Sorted(maps.Keys(examples)); {
+	case len(found) > 1:
+		return "", fmt.Errorf(`%q is for %s, and %q for %s: say which boxes the bundle is for, as in "platform": %[2]q`,
+			examples[found[0]], found[0], examples[found[1]], found[1])
+	case len(found) == 1:
+		return found[0], nil
+	case forMacOS != "":
+		return "", errForMacOS(forMacOS)
+	}
+	return contract.Any, nil
+}
+
+// isFinderFile reports whether macOS has made a file for itself on this host: the Finder's view of a folder, or the
+// attributes of another file on a disk that can't hold them (AppleDouble). In a bundle it would restart services
+// whenever somebody has moved an icon. Linux makes no such files, so there they are packed like any other.
+func isFinderFile(host contract.Platform, name string) bool {
+	base := filepath.Base(name)
+	return !host.IsLinux() && (base == ".DS_Store" || strings.HasPrefix(base, "._") && begins(name, appleDoubleMagic))
+}
+
+const appleDoubleMagic = "\x00\x05\x16\x07"

@@ -1,0 +1,153 @@
+package bundle
+
+import (
+	"debug/elf"
+	"debug/macho"
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"sluice/internal/contract"
+)
+
+const mac contract.Platform = "darwin-arm64"
+
+func encoded(header any) string {
+	data, err := binary.Append(nil, binary.LittleEndian, header)
+	if err != nil {
+		panic(err)
+	}
+	return string(data)
+}
+
+func ident(class elf.Class) [elf.EI_NIDENT]byte {
+	return [elf.EI_NIDENT]byte{0x7f, 'E', 'L', 'F', byte(class), byte(elf.ELFDATA2LSB), byte(elf.EV_CURRENT)}
+}
+
+// The headers of programs.
+var (
+	forARM   = encoded(elf.Header32{Ident: ident(elf.ELFCLASS32), Machine: uint16(elf.EM_ARM), Version: 1})
+	forARM64 = encoded(elf.Header64{Ident: ident(elf.ELFCLASS64), Machine: uint16(elf.EM_AARCH64), Version: 1})
+	forMac   = encoded(macho.FileHeader{Magic: macho.Magic64, Cpu: macho.CpuArm64, Type: macho.TypeExec}) +
+		"\x00\x00\x00\x00"
+)
+
+type folderFiles map[string]string
+
+func (files folderFiles) write(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, text := range files {
+		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func TestPlatformOfAFolder(t *testing.T) {
+	const (
+		script   = "#!/bin/sh\nexit 1\n" // whoever runs it refuses the bundle
+		notLinux = "This machine does not run Linux"
+		rebuild  = `"bin/hello" is built for macOS`
+	)
+	for name, row := range map[string]struct {
+		host, named   contract.Platform
+		files         folderFiles
+		want          contract.Platform
+		note, refusal string
+	}{
+		"program": {host: mac, files: folderFiles{"bin/hello": forARM}, want: "linux-arm", note: notLinux},
+		"script":  {host: mac, files: folderFiles{"bin/hello": script}, want: contract.Any, note: notLinux},
+		"library": {host: mac, files: folderFiles{"bin/hello": script, "lib/a.node": forARM64, "lib/b.node": forMac},
+			want: "linux-arm64"},
+		"bin decides": {host: mac, files: folderFiles{"bin/hello": forARM, "lib/a.node": forARM64}, want: "linux-arm"},
+		"two platforms": {host: mac, files: folderFiles{"bin/hello": forARM, "bin/other": forARM64},
+			refusal: `"bin/hello" is for linux-arm, and "bin/other" for linux-arm64`},
+		"named": {host: mac, named: "linux-amd64", files: folderFiles{"bin/hello": script, "lib/a.node": forARM},
+			want: "linux-amd64"},
+		"not cross-compiled": {host: mac, files: folderFiles{"bin/hello": forMac}, refusal: rebuild},
+		"not cross-compiled, named": {host: mac, named: "linux-arm", files: folderFiles{"bin/hello": forMac},
+			refusal: rebuild},
+		"library of the Mac": {host: mac, files: folderFiles{"bin/hello": script, "lib/a.node": forMac},
+			refusal: `"lib/a.node" is built for macOS`},
+		"second program of the Mac": {host: mac, files: folderFiles{"bin/hello": forARM, "bin/tool": forMac},
+			want: "linux-arm", note: "No box can run bin/tool"},
+		"Linux takes its own": {host: "linux-amd64", files: folderFiles{"bin/hello": forARM},
+			refusal: `add "platform": "linux-arm"`},
+		"Debian's name for 32-bit ARM": {host: "linux-amd64", named: "linux-armhf", files: folderFiles{"bin/hello": forARM},
+			refusal: `add "platform": "linux-arm"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			members := `"component": "hello", "version": "1", "version_command": ["bin/hello"]`
+			if row.named != "" {
+				members += `, "platform": "` + string(row.named) + `"`
+			}
+			row.files[contract.ManifestName] = "{" + members + "}"
+			dir := row.files.write(t)
+			var notes []string
+			m, err := readOn(row.host, dir)
+			if err == nil {
+				notes, err = checkOn(t.Context(), row.host, dir, m)
+			}
+			switch {
+			case row.refusal != "":
+				if err == nil || !strings.Contains(err.Error(), row.refusal) {
+					t.Errorf("got %v, want %q", err, row.refusal)
+				}
+			case err != nil || m.Platform != row.want || !strings.Contains(strings.Join(notes, "\n"), row.note):
+				t.Errorf("got %s, %q and %v, want %s and %q", m.Platform, notes, err, row.want, row.note)
+			}
+		})
+	}
+}
+
+func TestFinderFilesStayOnTheMac(t *testing.T) {
+	dir := folderFiles{contract.ManifestName: `{"component": "site", "version": "1"}`, ".DS_Store": "view",
+		"www/index.html": "hello", "www/._index.html": appleDoubleMagic + "attributes", "www/._own": "the site's"}.write(t)
+	for host, want := range map[contract.Platform][]string{
+		mac:           {"www/._own", "www/index.html"},
+		"linux-amd64": {".DS_Store", "www/._index.html", "www/._own", "www/index.html"},
+	} {
+		m, err := readOn(host, dir)
+		var got []string
+		for _, f := range m.Files {
+			got = append(got, f.Path)
+		}
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s packs %q (%v), want %q", host, got, err, want)
+		}
+	}
+}
+
+// The folder names the platform of its program, also if that comes with a unit of its own.
+func TestFromForAnotherPlatform(t *testing.T) {
+	const unit = "[Service]\nExecStart=/usr/bin/hello\n[Install]\nWantedBy=multi-user.target\n"
+	installed := folderFiles{"usr/bin/hello": forARM, "lib/systemd/system/hello.service": unit}
+	for _, host := range []contract.Platform{"linux-amd64", mac} {
+		if host == mac {
+			installed["lib/systemd/system/._hello.service"] = appleDoubleMagic
+		}
+		tree := installed.write(t)
+		for _, source := range []string{tree, filepath.Join(tree, "usr/bin/hello")} {
+			dir := filepath.Join(t.TempDir(), "hello_armhf")
+			if _, err := fromOn(t.Context(), host, source, dir, "1"); err != nil {
+				t.Fatal(err)
+			}
+			if m, err := readOn("linux-amd64", dir); err != nil || m.Platform != "linux-arm" || m.Component != "hello" {
+				t.Errorf("%s makes of %s: %s for %s, %v", host, source, m.Component, m.Platform, err)
+			}
+		}
+	}
+	source := filepath.Join(folderFiles{"hello": forMac}.write(t), "hello")
+	if _, err := fromOn(t.Context(), mac, source, source+FolderSuffix, "1"); err == nil ||
+		!strings.Contains(err.Error(), "GOOS=linux") {
+		t.Errorf("a program for macOS: %v", err)
+	}
+}

@@ -1,0 +1,109 @@
+package store
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
+)
+
+// credentialKeys are the settings by which a profile says who it is.
+var credentialKeys = []string{"aws_access_key_id", "aws_secret_access_key", "credential_process", "role_arn",
+	"web_identity_token_file", "login_session", "sso_session", "sso_start_url", "sso_account_id", "sso_role_name"}
+
+// A profile is one of AWS's shared files. minio-go gets its credentials; this adds the checks that it lacks.
+type profile struct {
+	credentials.FileAWSCredentials
+	files []string // that minio-go reads, and that may exist
+}
+
+// newProfile returns the profile that AWS_PROFILE names, or the default one: of a file, or with "" of the user's.
+func newProfile(file string) *profile {
+	p := &profile{files: []string{file}}
+	p.Filename = file
+	p.Profile = cmp.Or(os.Getenv("AWS_PROFILE"), "default")
+	if file == "" {
+		p.files = sharedFiles()
+	}
+	return p
+}
+
+func sharedFiles() []string {
+	var config, keys string
+	if home, err := os.UserHomeDir(); err == nil {
+		folder := filepath.Join(home, ".aws")
+		if _, err := os.Lstat(folder); err == nil { // the sandbox of a service may deny it the whole home
+			config = filepath.Join(folder, "config")
+			keys = filepath.Join(folder, "credentials")
+		}
+	}
+	files := []string{cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config), cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), keys)}
+	return slices.DeleteFunc(files, func(file string) bool { return file == "" })
+}
+
+// sharedProfile is the user's profile. A default one that says nothing of credentials, but only a region, is none.
+func sharedProfile() (*source, error) {
+	p := newProfile("")
+	found := &source{Provider: p, name: fmt.Sprintf("profile %q", p.Profile)}
+	settings, err := p.settings()
+	if err != nil {
+		return nil, credentialsError{found.name, err, ErrDenied}
+	}
+	if len(settings) > 0 || os.Getenv("AWS_PROFILE") != "" {
+		return found, nil
+	}
+	if file := os.Getenv("AWS_SHARED_CREDENTIALS_FILE"); file != "" {
+		if _, err := os.Stat(file); err != nil {
+			return nil, credentialsError{"AWS_SHARED_CREDENTIALS_FILE", err, ErrDenied}
+		}
+	}
+	return nil, nil
+}
+
+// settings returns which of credentialKeys the profile has.
+func (p *profile) settings() ([]string, error) {
+	var found []string
+	for _, file := range p.files {
+		text, err := os.ReadFile(file)
+		if errors.Is(err, fs.ErrNotExist) && file != p.Filename {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		parsed, err := ini.Load(text)
+		if err != nil { // which quotes the line, with its secret
+			return nil, fmt.Errorf("%q has a line that is neither [profile] nor name = value", file)
+		}
+		for _, key := range credentialKeys {
+			if parsed.Section(p.Profile).HasKey(key) || parsed.Section("profile "+p.Profile).HasKey(key) {
+				found = append(found, key)
+			}
+		}
+	}
+	return found, nil
+}
+
+func (p *profile) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	settings, err := p.settings()
+	if err != nil {
+		return credentials.Value{}, err
+	}
+	if len(settings) == 0 {
+		return credentials.Value{}, fmt.Errorf("there is no such profile with credentials in %q", p.files)
+	}
+	// minio-go passes over these, and would sign with other keys of the profile.
+	for _, key := range []string{"role_arn", "login_session"} {
+		if slices.Contains(settings, key) {
+			return credentials.Value{}, fmt.Errorf("%s is not supported: use another profile with 'credential_process = "+
+				"aws configure export-credentials --profile %s'", key, p.Profile)
+		}
+	}
+	return p.FileAWSCredentials.RetrieveWithCredContext(cc)
+}

@@ -1,0 +1,94 @@
+package hand
+
+import (
+	"strings"
+	"testing"
+
+	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/outcome"
+)
+
+// ends runs the command, and compares its exit status and what it says.
+func (w *world) ends(line string, status int, says string) {
+	w.t.Helper()
+	if got, out := run(w.t, "sluice", strings.Fields(line)...); got != status || !strings.Contains(out, says) {
+		w.t.Errorf("%s: exit status %d, want %d and %q: %s", line, got, status, says, out)
+	}
+}
+
+// reportEdge reports for box a, which has the newest setup, how a promote of edge has ended.
+func (w *world) reportEdge(running string, p contract.Pointer, how outcome.Outcome) {
+	w.t.Helper()
+	setup := w.setupPointer()
+	ended := func(p contract.Pointer, how outcome.Outcome) *contract.Result {
+		return &contract.Result{Schema: contract.One, Tuple: p.Tuple(), Config: contract.Sum(nil), Outcome: how,
+			At: setup.PromotedAt}
+	}
+	w.report(contract.Heartbeat{Label: "a", Components: map[contract.Component]contract.ComponentStatus{
+		layout.Box: {Channel: "stable", Running: string(setup.Payload.Current.Version),
+			Result: ended(setup.Pointer, outcome.Applied)},
+		"edge": {Channel: string(p.Channel), Running: running, Result: ended(p, how)},
+	}})
+}
+
+// acceptOnly accepts a box. The world's own has not reported, and would count as one that can't be heard.
+func (w *world) acceptOnly(label contract.Label) {
+	w.t.Helper()
+	boxes, err := w.op.New(w.t.Context())
+	w.must(err)
+	w.must(w.op.Accept(w.t.Context(), map[contract.Label]contract.AcceptedBox{label: boxes[label]}))
+}
+
+// worldWithCanary has edge 1 on stable and 2 on canary, and an accepted box a.
+func worldWithCanary(t *testing.T) (_ *world, stable, canary contract.Pointer) {
+	w := newWorld(t)
+	stable = w.promote(w.bundle("1", script("1")))
+	canary = w.promote(w.bundle("2", script("2")), "-channel", "canary")
+	w.reportEdge("1", stable, outcome.Applied)
+	w.acceptOnly("a")
+	return w, stable, canary
+}
+
+// A script that gives a command again hears how it has ended on the boxes, and nothing is rolled back for that.
+func TestRepeatedCommandsFollow(t *testing.T) {
+	t.Parallel()
+	w, _, canary := worldWithCanary(t)
+	w.ends("set edge=stable edge=canary -yes", 0, "warning: edge is given more than once")
+	setup := w.setupPointer()
+	w.reportEdge("1", canary, outcome.RolledBack)
+	w.ends("set edge=canary -yes", 0, "Nothing changes")
+	w.ends("set edge=canary -wait -plan", 0, "Nothing changes")
+	w.ends("set edge=canary -yes -wait", 1, "did not take")
+	w.ends("set edge=canary -yes -halt-after 1", 1, "rolls nothing back")
+	if now := w.setupPointer(); !now.PromotedAt.Equal(setup.PromotedAt.Time) {
+		t.Errorf("a repeat has changed the setup: %+v", now.Payload.Audit)
+	}
+	w.reportEdge("2", canary, outcome.Applied)
+	w.ends("set edge=canary -yes -wait", 0, "1 of 1 boxes updated")
+
+	w.ends("set edge=canary -yes -now", 0, "")
+	w.reportEdge("1", canary, outcome.Deferred)
+	w.ends("set edge=canary -yes -now -wait -timeout 1s", outcome.ExitDeferred, "did not finish")
+
+	w.ends("update edge -from canary -yes", 0, "")
+	stable, err := w.op.Look(t.Context(), contract.Target{Component: "edge", Channel: "stable"})
+	w.must(err)
+	w.reportEdge("1", stable.Pointer, outcome.RolledBack)
+	w.ends("update edge -from canary -yes", 0, "already")
+	w.ends("update edge -from canary -yes -wait", 1, "1 box failed to update to edge 2")
+}
+
+// Whenever a guard ends before all boxes have, it says that the promote stays without one.
+func TestGuardSaysThatItIsGone(t *testing.T) {
+	t.Parallel()
+	const gone = "Nobody rolls it back now if boxes fail. To guard it again: sluice rollback edge -halt-after 1"
+	w, _, _ := worldWithCanary(t)
+	w.ends("update edge -from canary -halt-after 2 -plan", outcome.ExitConfig, "has 1 of them")
+	w.ends("update edge -from canary -yes", 0, "")
+	w.report(contract.Heartbeat{Label: "b", Components: map[contract.Component]contract.ComponentStatus{
+		"edge": {Channel: "stable", Running: "2"}}})
+	w.acceptOnly("b")
+	w.put(contract.StatusKey("a"), []byte("damaged"))
+	w.ends("rollback edge -halt-after 1 -now", outcome.ExitDeferred, gone+" -now")
+}
