@@ -256,7 +256,9 @@ func (c *Client) feed(ctx context.Context, job string, in io.Reader, terminal bo
 // insist makes a small request to a job again and again, until it is answered, the job is lost, or ctx ends.
 func (c *Client) insist(ctx context.Context, method, path string, body []byte) {
 	for ctx.Err() == nil {
-		once, cancel := context.WithTimeout(ctx, smallTime)
+		// Not cut off when ctx ends: net/http hands the connection on before it returns an answer without a body, and
+		// a cancellation between the two fails whichever request has it next.
+		once, cancel := context.WithTimeout(context.WithoutCancel(ctx), smallTime)
 		err := c.ask(once, method, path, bytes.NewReader(body), int64(len(body)), nil)
 		cancel()
 		var refused *Refused
