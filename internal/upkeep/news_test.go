@@ -55,6 +55,7 @@ func (b *probedBox) keeper() *Keeper {
 	for _, link := range []layout.Place{layout.Current, layout.Good} {
 		b.must(os.Symlink(filepath.Join("sets", string(b.applied.Version)), b.state.Path(link)))
 	}
+	b.must(os.MkdirAll(b.state.Root.Path(layout.Good, layout.Pipeline), 0o755))
 	k := &Keeper{Root: b.state.Root, Manager: b.manager, Log: slog.New(slog.DiscardHandler),
 		watched: map[contract.Component]*watched{},
 		units:   &units{Manager: b.manager, root: b.state.Root, known: map[string]systemd.Unit{}}}
@@ -88,6 +89,19 @@ func TestWhatHasRootLook(t *testing.T) {
 				t.Error("upkeep does not ask")
 			}
 		})
+	}
+}
+
+func TestRootIsNotAskedDuringTheEnrolment(t *testing.T) {
+	b := newProbedBox(t, func(m *contract.Manifest, files map[string]string) {
+		m.Units = contract.Units{}
+		clear(files)
+	})
+	k := b.keeper()
+	b.must(os.Remove(b.state.Root.Path(layout.Good, layout.Pipeline)))
+	b.must(os.Remove(b.state.Path(layout.Current)))
+	if b.asksRoot(k) {
+		t.Error("upkeep asks for a look, whose program is not there yet")
 	}
 }
 

@@ -194,6 +194,10 @@ func (k *Keeper) look(ctx context.Context, files *files) (calm bool) {
 }
 
 func (k *Keeper) askRoot(state record.State) {
+	// Upkeep already runs in the soak of Sluice's first build. Root's look runs the good one, and would fail with 203/EXEC.
+	if _, err := os.Lstat(k.Root.Path(layout.Good, layout.Pipeline)); err != nil {
+		return
+	}
 	if err := intake.Raise(state.Path(layout.LookMark)); err != nil {
 		k.Log.Warn("root can't be asked to look: "+err.Error(), "component", state.Name)
 	}
