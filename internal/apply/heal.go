@@ -130,7 +130,9 @@ func (a *Applier) review(ctx context.Context) (putBack bool, _ error) {
 	runs, err := a.Manager.Units(ctx, systemd.RunPattern, "failed")
 	errs := []error{err}
 	for _, u := range runs {
-		errs = append(errs, a.Manager.ResetFailed(ctx, u))
+		if !systemd.Awaited(u) { // by the apply of another component
+			errs = append(errs, a.Manager.ResetFailed(ctx, u))
+		}
 	}
 	if !a.State.Open() {
 		if conf, cerr := config.LoadComponent(a.State.Root, a.State.Name); cerr == nil { // it is followed

@@ -19,6 +19,7 @@ import (
 
 	sd "github.com/coreos/go-systemd/v22/dbus"
 	"github.com/godbus/dbus/v5"
+	"golang.org/x/sys/unix"
 )
 
 // Live is the manager of the running system.
@@ -35,11 +36,11 @@ type Live struct {
 func (l *Live) connect(ctx context.Context) (*sd.Conn, error) {
 	switch {
 	case l.Bus:
-		return sd.NewSystemConnectionContext(ctx)
+		return sd.NewSystemConnectionContext(context.WithoutCancel(ctx)) // the connection would end with it
 	case l.everything:
-		return connectPrivate(dialAll)
+		return connectPrivate(ctx, dialAll)
 	}
-	return connectPrivate(dialJobs)
+	return connectPrivate(ctx, dialJobs)
 }
 
 // unfiltered returns another way to the same manager, which can do all that D-Bus can.
@@ -74,7 +75,7 @@ func (l *Live) dial(ctx context.Context) (*sd.Conn, error) {
 	if l.conn != nil && l.conn.Connected() {
 		return l.conn, nil
 	}
-	c, err := l.connect(context.WithoutCancel(ctx))
+	c, err := l.connect(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("speaking to the service manager: %w", err)
 	}
@@ -92,7 +93,7 @@ const (
 // talk makes a call, again and again while the manager is away. What it
 // answers, also that it refuses, is final. Every call of ours may be repeated.
 func (l *Live) talk(ctx context.Context, do func(*sd.Conn) error) error {
-	deadline := time.Now().Add(awayFor)
+	var deadline time.Time
 	for {
 		c, err := l.dial(ctx)
 		if err == nil {
@@ -104,6 +105,9 @@ func (l *Live) talk(ctx context.Context, do func(*sd.Conn) error) error {
 			return err
 		}
 		l.Close() // a fresh connection next time
+		if deadline.IsZero() {
+			deadline = time.Now().Add(awayFor)
+		}
 		if time.Now().After(deadline) {
 			return fmt.Errorf("%w: %w", ErrAway, err)
 		}
@@ -181,11 +185,12 @@ func (l *Live) Reload(ctx context.Context) error {
 
 // Enable makes the links of [Install]. It does not reload the manager.
 func (l *Live) Enable(ctx context.Context, units []string) (changed bool, err error) {
-	return changed, l.talk(ctx, func(c *sd.Conn) error {
+	err = l.talk(ctx, func(c *sd.Conn) error {
 		_, changes, err := c.EnableUnitFilesContext(ctx, units, false, false)
 		changed = changed || len(changes) > 0
 		return err
 	})
+	return changed, err
 }
 
 // Disable removes the links of [Install].
@@ -209,7 +214,7 @@ func (l *Live) ResetFailed(ctx context.Context, unit string) error {
 
 // Units returns the units of a pattern that are in one of the states.
 func (l *Live) Units(ctx context.Context, pattern string, states ...string) (names []string, err error) {
-	return names, l.talk(ctx, func(c *sd.Conn) error {
+	err = l.talk(ctx, func(c *sd.Conn) error {
 		units, err := c.ListUnitsByPatternsContext(ctx, states, []string{pattern})
 		names = nil
 		for _, u := range units {
@@ -217,6 +222,7 @@ func (l *Live) Units(ctx context.Context, pattern string, states ...string) (nam
 		}
 		return err
 	})
+	return names, err
 }
 
 // States asks for all units in one call.
@@ -257,12 +263,22 @@ func (l *Live) end(ctx context.Context, op, unit string, result <-chan string) (
 		if err != nil {
 			return "", err
 		}
-		job = "failed"
-		if u.Active() || (op == "stop" || u.Type == "oneshot") && u.ActiveState == "inactive" && u.Result == "success" {
-			job = JobDone
-		}
+		job = u.jobResult(op == "stop")
 	}
 	return job, nil
+}
+
+// jobResult returns how a unit's job must have ended, going by the state that it has left.
+func (u Unit) jobResult(stop bool) string {
+	switch {
+	case stop && (u.ActiveState == "inactive" || u.ActiveState == "failed"):
+		return JobDone
+	case stop: // something has started it again
+		return jobCanceled
+	case u.Active(), u.Type == "oneshot" && u.ActiveState == "inactive" && u.Result == "success":
+		return JobDone
+	}
+	return "failed"
 }
 
 // lookEvery is how often a unit is looked at while its job is waited for.
@@ -430,7 +446,7 @@ func (l *Live) Run(ctx context.Context, cmd Command) (Output, error) {
 	defer starter.Close()
 	err = starter.talk(ctx, func(c *sd.Conn) error {
 		// A name for each try: the first may be there although its answer was lost.
-		unit = fmt.Sprintf("sluice-run-%d-%d.service", os.Getpid(), runs.Add(1))
+		unit = fmt.Sprintf(runName, os.Getpid(), runs.Add(1))
 		_, err := c.StartTransientUnitContext(ctx, unit, "fail", props, result)
 		return err
 	})
@@ -497,6 +513,16 @@ func (l *Live) Run(ctx context.Context, cmd Command) (Output, error) {
 	}
 	out.Ended = ended
 	return out, nil
+}
+
+// runName is the name of a unit that Run makes, of the caller's process id and a counter.
+const runName = "sluice-run-%d-%d.service"
+
+// Awaited reports whether the process that has made a unit with Run is still there, and may read its result.
+func Awaited(unit string) bool {
+	var pid, number int
+	_, err := fmt.Sscanf(unit, runName, &pid, &number)
+	return err == nil && pid > 0 && !errors.Is(unix.Kill(pid, 0), unix.ESRCH)
 }
 
 // abandon ends the unit of a command whose result nobody will look at. It would stay as a failed one otherwise.

@@ -3,6 +3,7 @@ package systemd
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -21,11 +22,12 @@ import (
 const privateSocket = "/run/systemd/private"
 
 // connectPrivate connects to the private socket. dial returns a connection that has not authenticated yet.
-func connectPrivate(dial func() (*dbus.Conn, error)) (*sd.Conn, error) {
+func connectPrivate(ctx context.Context, dial func() (*dbus.Conn, error)) (*sd.Conn, error) {
 	conn, err := dial()
 	if err != nil {
 		return nil, err
 	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // Auth has no deadline, and the manager may hang
 	if err := conn.Auth([]dbus.Auth{dbus.AuthExternal(strconv.Itoa(os.Getuid()))}); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
