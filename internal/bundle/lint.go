@@ -1,6 +1,7 @@
 package bundle
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -17,7 +18,7 @@ import (
 
 const (
 	maxWarning = 20 // warnings that are returned
-	lintTime   = 20 * time.Second
+	lintTime   = 2 * time.Minute
 )
 
 // decisiveAnalyzer is the first systemd-analyze whose warnings fail a bundle. An older one lacks --recursive-errors,
@@ -37,8 +38,11 @@ func checkUnits(ctx context.Context, tree string, m contract.Manifest) (unchecke
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		return []string{what + "This machine has no systemd-analyze"}, nil
 	}
-	release := analyzerRelease(ctx)
-	warnings := slices.DeleteFunc(lint(ctx, tree, m, release), aboutThisMachine.MatchString)
+	release, warnings, err := Lint(ctx, tree, m)
+	if err != nil {
+		return []string{what + err.Error()}, ctx.Err()
+	}
+	warnings = slices.DeleteFunc(warnings, aboutThisMachine.MatchString)
 	if !release.Before(decisiveAnalyzer) {
 		if len(warnings) > 0 {
 			return nil, fmt.Errorf("systemd-analyze verify says: %s", warnings[0])
@@ -53,16 +57,14 @@ func checkUnits(ctx context.Context, tree string, m contract.Manifest) (unchecke
 	return unchecked, nil
 }
 
-// Lint checks the units with systemd-analyze, if this machine has it. Every line that
-// it prints is a warning: its exit status is 0 even for a misspelt directive.
-func Lint(ctx context.Context, tree string, m contract.Manifest) []string {
-	if len(m.UnitFiles()) == 0 {
-		return []string{}
+// Lint checks the units with systemd-analyze, and returns its release. Every line that it prints is a warning: its exit
+// status is 0 even for a misspelt directive.
+func Lint(ctx context.Context, tree string, m contract.Manifest) (_ systemd.Release, warnings []string, _ error) {
+	version, err := analyze(ctx, "--version")
+	if err != nil {
+		return 0, nil, err
 	}
-	return lint(ctx, tree, m, analyzerRelease(ctx))
-}
-
-func lint(ctx context.Context, tree string, m contract.Manifest, release systemd.Release) []string {
+	release := systemd.ParseRelease(version)
 	if whole, err := filepath.Abs(tree); err == nil { // as systemd-analyze names the files
 		tree = whole
 	}
@@ -74,8 +76,11 @@ func lint(ctx context.Context, tree string, m contract.Manifest, release systemd
 	for _, u := range m.UnitFiles() {
 		args = append(args, filepath.Join(tree, contract.UnitsFolder, u))
 	}
-	warnings := []string{}
-	for line := range strings.Lines(analyze(ctx, args...)) {
+	said, err := analyze(ctx, args...)
+	if err != nil {
+		return release, nil, err
+	}
+	for line := range strings.Lines(said) {
 		s := strings.TrimSpace(line)
 		// It warns that the build's programs are missing. They are not installed yet.
 		if s == "" || strings.Contains(s, "/opt/sluice/"+string(m.Component)+"/") || len(warnings) == maxWarning {
@@ -85,20 +90,19 @@ func lint(ctx context.Context, tree string, m contract.Manifest, release systemd
 			warnings = append(warnings, strings.ReplaceAll(s, tree+"/", ""))
 		}
 	}
-	return warnings
+	return release, warnings, nil
 }
 
-func analyzerRelease(ctx context.Context) systemd.Release {
-	return systemd.ParseRelease(analyze(ctx, "--version"))
-}
-
-// analyze returns what systemd-analyze prints within lintTime.
-func analyze(ctx context.Context, args ...string) string {
+// analyze returns what systemd-analyze prints, with whichever status it exits.
+func analyze(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lintTime)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "systemd-analyze", args...)
 	// Without NOTIFY_SOCKET, or it could speak for this program. Release 247 would colour its lines even in a pipe.
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "SYSTEMD_LOG_COLOR=0"}
-	out, _ := cmd.CombinedOutput()
-	return string(out)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil || !cmd.ProcessState.Exited() {
+		return "", fmt.Errorf("systemd-analyze did not finish: %w", cmp.Or(ctx.Err(), err))
+	}
+	return string(out), nil
 }

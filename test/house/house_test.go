@@ -370,8 +370,8 @@ func TestUnitsAreWellSpelt(t *testing.T) {
 		}
 		m.Files = append(m.Files, contract.File{Path: "units/" + filepath.Base(u)})
 	}
-	for _, said := range bundle.Lint(t.Context(), dir, m) {
-		t.Error(said)
+	if _, warnings, err := bundle.Lint(t.Context(), dir, m); err != nil || len(warnings) > 0 {
+		t.Errorf("%q, %v", warnings, err)
 	}
 }
 
