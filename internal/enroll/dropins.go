@@ -2,7 +2,6 @@ package enroll
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -56,7 +55,7 @@ func (e *Enroller) handOverIdentity(ctx context.Context, release systemd.Release
 		case release >= loadsIdentity && there(path):
 			changed = true
 			// Its folder stays: a failed enrolment puts the file back.
-			err = errors.Join(e.Disk.Remove(path), e.Disk.RemoveTree(e.Root.Path(layout.IdentityCopies, "")))
+			err = e.Disk.Remove(path)
 		}
 		if err != nil {
 			return err
@@ -66,7 +65,10 @@ func (e *Enroller) handOverIdentity(ctx context.Context, release systemd.Release
 	if !reload {
 		return nil
 	}
-	return e.Manager.Reload(ctx)
+	if err := e.Manager.Reload(ctx); err != nil || release.Before(loadsIdentity) {
+		return err
+	}
+	return e.Disk.RemoveTree(e.Root.Path(layout.IdentityCopies, "")) // only now: until then, each start makes copies
 }
 
 // writeDropIn writes a drop-in, unless it is there as it should be.

@@ -311,7 +311,7 @@ func (e *Enroller) conf(box config.Box) error {
 // How often a door is knocked at that does not know the box: one that has just been
 // told of it knows it a moment later.
 const (
-	knocks     = 5
+	knocks     = 8
 	knockPause = time.Second
 )
 

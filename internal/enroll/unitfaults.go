@@ -51,8 +51,11 @@ func unitFaults(ctx context.Context, root layout.Root, manager systemd.Manager) 
 	var faults []string
 	for _, component := range components {
 		manifest, err := runningManifest(record.State{Root: root, Name: component})
+		if err != nil {
+			continue
+		}
 		for _, name := range down {
-			if err != nil || !manifest.Ships(name) {
+			if !manifest.Ships(name) {
 				continue
 			}
 			if fault := unitFault(ctx, manager, name); fault != "" {
@@ -101,7 +104,13 @@ func (e *Enroller) restartFetch(ctx context.Context) error {
 		_, _ = e.Manager.Restart(ctx, []string{apply.FetchService})
 		return nil
 	}
-	if err := apply.Restart(ctx, e.Manager, apply.FetchService); err != nil {
+	// One that is still starting has its copy of the identity, too.
+	if fetch, err := e.Manager.Unit(ctx, apply.FetchService); err != nil || !fetch.Wanted() {
+		return err
+	}
+	_ = e.Manager.ResetFailed(ctx, apply.FetchService) // it may have used up its start limit
+	jobs, err := e.Manager.Restart(ctx, []string{apply.FetchService})
+	if err := systemd.Done("restarting", apply.FetchService, jobs[apply.FetchService], err); err != nil {
 		return cmp.Or(e.fetchCantStart(ctx), err)
 	}
 	return nil
