@@ -56,7 +56,8 @@ func (d *Disk) Exchange(a, b string) error {
 // there. A thousand files one by one still took longer, even beside 512 MiB of others.
 //
 // Before Linux 5.8, syncfs(2) succeeds although a write has failed. There the disk that write gets is
-// not Scratch: it flushes each file, which tells. What write makes without it, it must refuse to make.
+// not Scratch: it flushes each file, and fsync(2) does report the failure. So write must make no file
+// past that disk unless it is Scratch.
 func (d *Disk) Batch(write func(*Disk) error, folders ...string) error {
 	if d.Scratch {
 		return write(d)
@@ -78,7 +79,7 @@ func (d *Disk) Batch(write func(*Disk) error, folders ...string) error {
 		}
 	}
 	batch := *d
-	batch.Scratch = tells(kernel())
+	batch.Scratch = syncfsReportsErrors(kernel())
 	if err := write(&batch); err != nil {
 		return err
 	}
@@ -105,8 +106,8 @@ var kernel = sync.OnceValue(func() string {
 	return unix.ByteSliceToString(name.Release[:])
 })
 
-// tells reports whether syncfs(2) of a kernel tells that a write has failed.
-func tells(release string) bool {
+// syncfsReportsErrors reports whether syncfs(2) of a kernel fails if a write has.
+func syncfsReportsErrors(release string) bool {
 	var major, minor int
 	n, _ := fmt.Sscanf(release, "%d.%d", &major, &minor)
 	return n == 2 && (major > 5 || major == 5 && minor >= 8)

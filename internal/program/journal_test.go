@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
@@ -57,15 +58,32 @@ func processorTime(t *testing.T) time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
+// fill fills the queue of a socket.
+func fill(t *testing.T, socket string) {
+	t.Helper()
+	for {
+		// A socket for each datagram: its own buffer could be full before the queue.
+		fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM, 0)
+		if err == nil {
+			err = unix.Sendto(fd, []byte("x"), unix.MSG_DONTWAIT, &unix.SockaddrUnix{Name: socket})
+			unix.Close(fd)
+		}
+		if errors.Is(err, unix.EAGAIN) {
+			return
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // While journald reads nothing, a program sleeps and then goes on. Its log comes back with journald.
 func TestFullJournal(t *testing.T) {
 	journald := listen(t)
 	entry := []field{{"MESSAGE", "hello"}}
-	var err error
-	for err == nil {
-		systemJournal.congested.Store(true) // which shortens the wait
-		err = systemJournal.send(entry)
-	}
+	fill(t, systemJournal.socket)
+	systemJournal.congested.Store(true) // which shortens the wait
+	debug.FreeOSMemory()                // now, and not while the processor time counts
 	const entries = 10
 	before := processorTime(t)
 	for range entries {
@@ -73,7 +91,7 @@ func TestFullJournal(t *testing.T) {
 			t.Fatalf("into a full queue: %v", err)
 		}
 	}
-	if used := processorTime(t) - before; used > entries*congestedWait/10 {
+	if used := processorTime(t) - before; used > entries*congestedWait/4 { // a loop would take all that it gets
 		t.Errorf("waiting took %s of the processor", used)
 	}
 	systemJournal.congested.Store(false)

@@ -24,7 +24,7 @@ type machine struct {
 	dir    string
 	store  store.Store
 	signer atomic.Value // the access key of the last request to the store; "" for an unsigned one
-	asked  atomic.Int64 // requests for metadata
+	asked  atomic.Int64 // requests for metadata, but those for a token
 	role   atomic.Value // the name of the instance's role, or "" for none. The role "broken" has no credentials
 }
 
@@ -70,7 +70,9 @@ func (m *machine) write(name, text string) {
 }
 
 func (m *machine) serveMetadata(w http.ResponseWriter, r *http.Request) {
-	m.asked.Add(1)
+	if r.Method != http.MethodPut { // minio-go does without the token if that takes a second
+		m.asked.Add(1)
+	}
 	role := m.role.Load().(string)
 	switch {
 	case r.Method == http.MethodPut:
@@ -117,9 +119,9 @@ func TestWhoSigns(t *testing.T) {
 			named{"AWS_PROFILE": "ops"}, "process", 0},
 		"a container's role": {nil, named{"AWS_CONTAINER_CREDENTIALS_FULL_URI": "$METADATA/task",
 			"AWS_EC2_METADATA_DISABLED": "true"}, "task", 1},
-		"the instance's role":         {nil, nil, "instance", 3},
-		"a default with but a region": {named{".aws/config": "[default]\nregion = eu-1"}, nil, "instance", 3},
-		"a home that can't be seen":   {named{"file": ""}, named{"HOME": "$HOME/file"}, "instance", 3},
+		"the instance's role":         {nil, nil, "instance", 2},
+		"a default with but a region": {named{".aws/config": "[default]\nregion = eu-1"}, nil, "instance", 2},
+		"a home that can't be seen":   {named{"file": ""}, named{"HOME": "$HOME/file"}, "instance", 2},
 		"no metadata":                 {nil, named{"AWS_EC2_METADATA_DISABLED": "True"}, "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -222,7 +224,7 @@ func TestNoCredentials(t *testing.T) {
 			t.Errorf("signed by %v: %v", signer, err)
 		}
 	}
-	if m.asked.Load() != 2 { // for a token, and for the role
+	if m.asked.Load() != 1 {
 		t.Errorf("%d requests for metadata", m.asked.Load())
 	}
 }

@@ -104,6 +104,7 @@ func live(t *testing.T, b *Box) {
 	}
 
 	says(t, b, `sed -i 's/1\.0/1.1/; s/^exec sleep.*/echo my last words; exit 3/' hello-bundle/{manifest.json,bin/hello}
+		sed -i '1s/{/{"gate": {"soak": "4m"},/' hello-bundle/manifest.json # see soakOf
 		echo y | script -qec 'sluice trust accept' /dev/null
 		sluice bundle hello-bundle -o hello.tar.zst
 		sluice update -file hello.tar.zst -yes -wait || echo it has failed
@@ -130,7 +131,8 @@ func live(t *testing.T, b *Box) {
 func hasNoFaults(t *testing.T, b *Box) {
 	t.Helper()
 	// SD_MESSAGE_SPAWN_FAILED of sd-messages.h.
-	if out := typed(t, b, "journalctl -q -b -o cat MESSAGE_ID=641257651c1b4ec9a8624d7a40a9e1e7"); out != "" {
+	const spawnFailed = "MESSAGE_ID=641257651c1b4ec9a8624d7a40a9e1e7"
+	if out := typed(t, b, "journalctl --sync; journalctl -q -b -o cat "+spawnFailed); out != "" {
 		t.Error(out)
 	}
 }
@@ -160,7 +162,7 @@ func TestDebian13WithoutBus(t *testing.T) {
 		t.Errorf("fetch has a drop-in that this systemd does not need: %s", out)
 	}
 	// It ignores no line of a sandbox: it would say so with the file and the line.
-	if out := typed(t, b, `journalctl -q -o cat _PID=1 | grep -E '/sluice-.*:[0-9]+: ' || true`); out != "" {
+	if out := typed(t, b, `journalctl -q -o cat _PID=1 >log; sed -nE '/\/sluice-.*:[0-9]+: /p' log`); out != "" {
 		t.Error(out)
 	}
 }
@@ -173,7 +175,7 @@ func TestDebian11(t *testing.T) {
 	fetchGetsAnyIdentityFile(t, b)
 
 	// This systemd-analyze does not know all directives of Sluice's own units. It only works in a control group of
-	// the box.
+	// the box, hence systemd-run.
 	for path, text := range must[map[string]string](t)(nextPipeline()) {
 		must[bool](t)(true, b.Write("/root/next/"+path, text, modeInBundle(path)))
 	}
@@ -213,8 +215,8 @@ func TestServersOnDebian11(t *testing.T) {
 	typed(t, b, packs+credentials+fmt.Sprintf(`
 		sluice init -store '%s' -box-store https://127.0.0.1:8443 -components hello=stable </dev/null
 		%s | tee -a /etc/sluice-door/door.conf >>/etc/sluice-notify/notify.conf
-		systemctl start sluice-door
 		sluice token box-1 >token
+		systemctl start sluice-door
 		sluice enroll ~/.config/sluice/default/deployment.json -label box-1 -token-file token -ca ca.crt`, url, settings))
 	for path, text := range sleeper("hello", "1", "1s") {
 		must[bool](t)(true, b.Write("/root/hello/"+path, text, modeInBundle(path)))

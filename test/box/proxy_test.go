@@ -168,8 +168,9 @@ func TestBehindAProxy(t *testing.T) {
 	if info, err := os.Stat(filepath.Join(s.machine.Root, kept)); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the proxy is kept as %v, %v", info, err)
 	}
-	holders := must[string](t)(s.machine.Exec(ctx, "grep", "-rlF", tinyproxy.Password, string(layout.Etc),
-		string(layout.Opt), string(layout.Data), "/etc/systemd"))
+	// grep exits with 2 if fetch removes its download meanwhile.
+	holders, _ := s.machine.Exec(ctx, "grep", "-rslF", tinyproxy.Password, string(layout.Etc), string(layout.Opt),
+		string(layout.Data), "/etc/systemd")
 	if holders != kept+"\n" {
 		t.Errorf("the password is in:\n%s", holders)
 	}

@@ -2,7 +2,9 @@
 package tinyproxy
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -96,7 +98,7 @@ func (p *Proxy) URL(password string) string {
 func (p *Proxy) Requests() int {
 	p.t.Helper()
 	log, err := os.ReadFile(p.log)
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // it listens before it makes its log
 		p.t.Fatal(err)
 	}
 	return strings.Count(string(log), "Request (file descriptor")
