@@ -11,6 +11,7 @@ description: |
   The command of an operator, and of the owner of a box. It promotes signed
   releases. Each box that follows them installs a release, or puts back the
   build it had and says why.
+recommends: [ca-certificates] # for a store with a public certificate
 rpm: {buildhost: localhost} # any machine builds the same bytes
 # About its one service, which only runs once somebody has given it settings.
 scripts: {postinstall: bin/packages/installed, preremove: bin/packages/removed}

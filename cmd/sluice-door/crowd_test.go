@@ -183,7 +183,7 @@ func TestCrowd(t *testing.T) {
 	c.open()
 	identity := t.TempDir()
 	c.must(os.WriteFile(filepath.Join(identity, store.TokenFile), []byte(tokens[len(tokens)-1]), 0o600))
-	c.must(os.WriteFile(filepath.Join(identity, store.DoorCAFile), c.authority.PEM, 0o644))
+	c.must(os.WriteFile(filepath.Join(identity, store.CAFile), c.authority.PEM, 0o644))
 	honest := func() store.Store { // with a connection of its own
 		box, err := store.OpenAs("https://"+c.address, func(name string) string { return filepath.Join(identity, name) })
 		c.must(err)
@@ -272,7 +272,7 @@ func TestNewAuthority(t *testing.T) {
 	next := suite.NewAuthority(t)
 	identity := t.TempDir()
 	next.Write(identity, "client", next.Pair("box-1", "spiffe://example.com/box/box-1"))
-	c.must(os.WriteFile(filepath.Join(identity, store.DoorCAFile), c.authority.PEM, 0o644))
+	c.must(os.WriteFile(filepath.Join(identity, store.CAFile), c.authority.PEM, 0o644))
 	box, err := store.OpenAs("https://"+c.address, func(name string) string { return filepath.Join(identity, name) })
 	c.must(err)
 	if _, err := box.Get(t.Context(), contract.SerialKey, 10, ""); !errors.Is(err, store.ErrDenied) {

@@ -62,8 +62,8 @@ func enrollBox() *ffcli.Command {
 		store.ClientCertFile: set.String("client-cert", "",
 			"`file` with the certificate that proves this box to a door, PEM"),
 		store.ClientKeyFile: set.String("client-key", "", "`file` with the certificate's key, PEM"),
-		store.DoorCAFile: set.String("ca", "",
-			"`file` with the authority that signed the door's certificate, if the system does not trust it, PEM"),
+		store.CAFile: set.String("ca", "",
+			"`file` with the authority that signed the store's certificate, if the system does not trust it, PEM"),
 	}
 	return &ffcli.Command{Name: "enroll", ShortHelp: "make this machine a box",
 		ShortUsage: "sluice enroll FILE [-label NAME]\nssh root@BOX sluice enroll - <FILE", FlagSet: set,

@@ -91,7 +91,7 @@ func (b linuxBox) enroll(ctx context.Context, file string, options enrollOptions
 	h, err := fleet.HomeWith("", d.Enrolment)
 	at, _ := filepath.Abs(file)
 	if file != "-" && (err != nil || h.File() != at) { // an operator needs his own
-		program.Printf("It does not need %s any more. The file is a secret: if it is only a copy, remove it.\n", file)
+		program.Printf("It needs %s only to be enrolled again. The file is a secret: if it is a copy, remove it.\n", file)
 	}
 	return nil
 }

@@ -169,8 +169,8 @@ func enrolment(d contract.Deployment, file string) (line, note string) {
 	case "file":
 		return "sluice enroll " + file, ""
 	case "s3":
-		return "ssh root@BOX sluice enroll - -s3-credentials FILE <" + file,
-			"FILE, on the box, has credentials that can read the bucket."
+		return "ssh root@BOX sluice enroll - -label BOX -s3-credentials FILE <" + file,
+			"FILE, on the box, has credentials with the policy for a box: see 'The store' in the guide."
 	}
 	return "ssh root@BOX sluice enroll - -label BOX -token-file FILE <" + file,
 		"FILE, on the box, has the token that 'sluice token BOX' prints here."
@@ -256,6 +256,9 @@ func enclosed() []string {
 		return nil
 	}
 	dir := filepath.Join(filepath.Dir(path), "../share/sluice")
+	if strings.HasPrefix(path, string(layout.Opt)+"/") { // on a box, its own command hides that of the package
+		dir = "/usr/share/sluice"
+	}
 	files, _ := fs.Glob(os.DirFS(dir), "sluice_"+program.Version+"_*"+bundle.Suffix) // dir itself is no pattern
 	for i, name := range files {
 		files[i] = filepath.Join(dir, name)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -90,6 +91,12 @@ func (u *updating) warnings(plan fleet.Plan, shown, canary fleet.Shown, err erro
 	} else if !canary.PromotedAt.IsZero() && !canary.Had(plan.Release.Version) && u.channel != fleet.CanaryChannel {
 		out = append(out, fmt.Sprintf("%s was never on channel %s", what, fleet.CanaryChannel))
 	}
+	for _, platform := range slices.Sorted(maps.Keys(shown.Payload.Current.Artifacts)) {
+		if _, there := plan.Release.For(platform); !there && platform != contract.Any {
+			out = append(out, fmt.Sprintf("channel %s has a bundle for %s now, and then has none. To keep it, give -file "+
+				"for each platform", u.channel, platform))
+		}
+	}
 	if shown.WentBack(plan.Release.Version) {
 		out = append(out, fmt.Sprintf("%s was rolled back on channel %s", what, u.channel))
 	} else if shown.Had(plan.Release.Version) && shown.Payload.Current.Version != plan.Release.Version {
@@ -164,6 +171,9 @@ func (a *access) agree(ctx context.Context, ps []fleet.Proposal, t terms, questi
 			}
 			if p.Follow() > 0 && len(p.Reaches) == 0 {
 				program.Eprintf("warning: %s %s reaches no box for now. To see why: sluice status %[1]s\n", p.Component, p.To)
+			}
+			if p.Follow() == 0 && !slices.Contains(p.Followed, p.Channel) {
+				program.Eprintf("warning: %s\n", nobody(p))
 			}
 			if len(p.Readers) > 0 {
 				program.Eprintf("Who can read the secrets: %s\n", boxes(p.Readers, maxReaders))

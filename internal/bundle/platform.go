@@ -85,6 +85,29 @@ func commonPlatform(dir string, files []contract.File) (contract.Platform, error
 	return contract.Any, nil
 }
 
+// platformAdvice names what no box of a bundle's platform can run. It refuses nothing: an emulator may run it.
+func platformAdvice(dir string, m contract.Manifest) (advice []string) {
+	if meant, misnamed := otherNames[m.Platform]; misnamed {
+		return []string{fmt.Sprintf(`No box calls its platform %s: write "platform": %q`, m.Platform, meant)}
+	}
+	for _, f := range m.Files {
+		if !strings.HasPrefix(f.Path, "bin/") {
+			continue
+		}
+		if p := platformOf(filepath.Join(dir, filepath.FromSlash(f.Path))); p != "" && p != m.Platform {
+			return []string{fmt.Sprintf(`%s is a program for %s, and the bundle is for %s: add "platform": %[2]q`, f.Path, p,
+				m.Platform)}
+		}
+	}
+	return nil
+}
+
+// otherNames are what distributions and uname(1) call the platforms.
+var otherNames = map[contract.Platform]contract.Platform{
+	"linux-aarch64": "linux-arm64", "linux-armhf": "linux-arm", "linux-armv7": "linux-arm", "linux-armv7l": "linux-arm",
+	"linux-x64": "linux-amd64",
+}
+
 // isFinderFile reports whether macOS has made a file for itself on this host: the Finder's view of a folder, or the
 // attributes of another file on a disk that can't hold them (AppleDouble). In a bundle it would restart services
 // whenever somebody has moved an icon. Linux makes no such files, so there they are packed like any other.

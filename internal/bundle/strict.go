@@ -96,6 +96,7 @@ func checkOn(ctx context.Context, host contract.Platform, dir string, m contract
 		advice = append(advice, fmt.Sprintf("No box can run %s: build each for Linux, and not for macOS",
 			strings.Join(foreign, ", ")))
 	}
+	advice = append(advice, platformAdvice(dir, m)...)
 	if heavy := heavy(dir, m); len(heavy) > 0 {
 		advice = append(advice, fmt.Sprintf("Boxes download much more for each update because of the debug information in "+
 			"%s: run 'strip -g' on it, or build a Go program with -ldflags=-w", strings.Join(heavy, ", ")))

@@ -97,7 +97,7 @@ func (h *house) identity(token string, cert *tls.Certificate) store.Identity {
 			h.t.Fatal(err)
 		}
 	}
-	write(store.DoorCAFile, h.ca.PEM)
+	write(store.CAFile, h.ca.PEM)
 	if token != "" {
 		write(store.TokenFile, []byte(token+"\n"))
 	}

@@ -100,6 +100,7 @@ func (e *Enroller) RunWith(ctx context.Context, hooks Hooks) error {
 	if err != nil {
 		return err
 	}
+	e.useOwnS3Credentials(box.Store)
 	s, err := store.OpenAs(box.Store, e.identity())
 	if err != nil {
 		return err
@@ -236,6 +237,18 @@ func (e *Enroller) owners() error {
 func (e *Enroller) identity() store.Identity {
 	own := store.IdentityIn(e.Root.Path(layout.Identity, ""))
 	return func(name string) string { return cmp.Or(e.Prove[name], own(name)) }
+}
+
+// useOwnS3Credentials has this run sign as the box's programs will, which don't get the variables of this shell.
+// Otherwise a wrong file would pass every check, and then cut the box off.
+func (e *Enroller) useOwnS3Credentials(url string) {
+	switch {
+	case !strings.HasPrefix(url, "s3:"):
+	case there(e.identity()(store.S3File)):
+		store.ClearEnvironmentKeys()
+	case store.HasEnvironmentKeys() && e.Root.Live():
+		e.Log.Warn("the box does not keep the AWS keys of this shell. Unless it has a role, give it -s3-credentials FILE")
+	}
 }
 
 // prove keeps what the box proves itself with, once the store has let it in.

@@ -45,7 +45,7 @@ func ReadSettings(root layout.Root) (Settings, error) {
 		paths = append(paths, string(dropIn))
 	}
 	for _, name := range []string{store.S3File, store.TokenFile, store.ClientCertFile, store.ClientKeyFile,
-		store.DoorCAFile, store.ProxyFile} {
+		store.CAFile, store.ProxyFile} {
 		paths = append(paths, filepath.Join(string(layout.Identity), name))
 	}
 	var settings Settings

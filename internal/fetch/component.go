@@ -135,11 +135,20 @@ func (c *component) watch(ctx context.Context) {
 	}
 }
 
+// hasNoFoldersYet reports whether the component is new on this box. fetch follows it as soon as the setup is installed.
+func (c *component) hasNoFoldersYet() bool {
+	_, err := os.Lstat(c.state.Path(layout.Incoming))
+	return errors.Is(err, fs.ErrNotExist) && record.Optional[contract.Applied](c.state, layout.Applied) == nil
+}
+
 // attend looks at the component once, and tells the heartbeat what it has found. What
 // goes wrong is told until it is over.
 func (c *component) attend(ctx context.Context) error {
 	began, mistake := time.Now(), misconfigured(c.inspected().mistake)
 	err := c.proceed(ctx, mistake == nil)
+	if errors.Is(err, fs.ErrNotExist) && c.hasNoFoldersYet() {
+		err = outcome.Defer(reason.Waiting, "root has yet to make the folders of this component")
+	}
 	var trouble reason.Text
 	for _, err := range []error{mistake, err} {
 		if err != nil && ctx.Err() == nil {

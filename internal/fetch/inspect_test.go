@@ -254,3 +254,13 @@ func TestAHangIsReportedSoon(t *testing.T) {
 		}
 	})
 }
+
+func TestANewComponentIsNoTroubleWithTheStore(t *testing.T) {
+	b := newBox(t)
+	b.must(os.RemoveAll(b.state.Path(layout.Incoming)))
+	b.promote("1", 0)
+	_ = b.Once(t.Context())
+	if said := reason.Text(b.says()); said.Code() != reason.Waiting {
+		t.Errorf("it says %q", said)
+	}
+}

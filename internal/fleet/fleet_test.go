@@ -761,7 +761,10 @@ func TestFollowSeveral(t *testing.T) {
 	beats(t, o, "box-1", "stable", contract.Spoken) // accepts it
 	var all []*Followed
 	for _, c := range []contract.Component{"edge", "web"} {
-		p, err := promote(o, c, "stable", Promotion{Release: release("2")})
+		r := release("2")
+		r.Artifacts[contract.Any] = contract.Artifact{Key: contract.BootstrapKey(c, "2", "a.tar.zst"), Size: 1, TarSize: 1,
+			SHA256: contract.Sum(nil), ManifestSHA256: contract.Sum(nil)}
+		p, err := promote(o, c, "stable", Promotion{Release: r})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -46,7 +46,7 @@ const (
 func (r Row) Verdict() Verdict {
 	reasons := r.Reason.List()
 	v := Verdict{Health: r.health(reasons), Progress: r.progress(reasons)}
-	v.Blames = v.Progress == Failed && !r.blameless
+	v.Blames = v.Progress == Failed && !r.blameless && !r.lacksBundle(reasons)
 	return v
 }
 
@@ -91,7 +91,7 @@ func (r Row) health(reasons reason.List) Health {
 func (r Row) progress(reasons reason.List) Progress {
 	runs := r.Running == r.Target
 	switch {
-	case r.GaveUp() && !r.retries:
+	case r.GaveUp() && !r.retries, r.lacksBundle(reasons):
 		return Failed
 	case r.State == Held, r.down() && r.held && !runs:
 		return Postponed
@@ -103,6 +103,11 @@ func (r Row) progress(reasons reason.List) Progress {
 		return Done
 	}
 	return Unfinished
+}
+
+// lacksBundle reports whether the promote has nothing for the platform of the box, which therefore never begins.
+func (r Row) lacksBundle(reasons reason.List) bool {
+	return r.State == Behind && reasons.Has(reason.NoArtifact)
 }
 
 // down reports whether a service of the good build has failed.

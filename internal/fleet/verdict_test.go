@@ -109,6 +109,8 @@ func TestVerdict(t *testing.T) {
 	const now = looked - 10
 	recent, old := pointerAt("hello", now-20), pointerAt("hello", releasePromoted)
 	applied := running(recent, "2").ended(outcome.Applied, "", now-10)
+	forOthers := pointerAt("hello", now-20)
+	forOthers.Payload.Current.Artifacts = map[contract.Platform]contract.Artifact{"linux-arm": {}}
 	longAgo := running(old, "2").ended(outcome.Applied, "", releasePromoted+10)
 	trial := func(uptime int64) func(*componentOn) {
 		return func(c *componentOn) { c.Trial = &contract.Trial{Version: "2", UptimeS: uptime} }
@@ -166,6 +168,8 @@ func TestVerdict(t *testing.T) {
 			Verdict{Pending, Unfinished, false}},
 		"a value is missing": {longAgo.keepsValues(outcome.Deferred, "needs: x", now), Current, reason.Needs,
 			Verdict{NeedsPerson, Done, false}},
+		"no bundle for its platform": {running(forOthers, "1"), Behind, reason.NoArtifact,
+			Verdict{NeedsPerson, Failed, false}},
 		"rolling": {running(recent, "1").node("service:a", contract.NodeDown, now).with(rolls), Rolling, reason.Rolling,
 			Verdict{Updating, Unfinished, false}},
 	} {

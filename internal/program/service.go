@@ -15,16 +15,17 @@ import (
 
 // Started reports whether systemd itself started this process, and not a person or another service's process.
 func Started() bool {
-	if pid := os.Getenv("SYSTEMD_EXEC_PID"); pid != "" { // systemd.exec(5); since systemd 248
-		return pid == strconv.Itoa(os.Getpid()) || inOwnService()
-	}
-	return inService() && (os.Getppid() == 1 || inOwnService())
+	groups, _ := os.ReadFile("/proc/self/cgroup")
+	return startedIn(groups)
 }
 
-// inOwnService reports whether this process is in a unit of Sluice's. Its owner may have put a wrapper before it.
-func inOwnService() bool {
-	groups, _ := os.ReadFile("/proc/self/cgroup")
-	return ownService.Match(groups)
+// startedIn is Started for a process in these control groups. In a unit of Sluice's, it may be behind a wrapper that
+// the owner of the box has put there.
+func startedIn(groups []byte) bool {
+	if pid := os.Getenv("SYSTEMD_EXEC_PID"); pid != "" { // systemd.exec(5); since systemd 248
+		return pid == strconv.Itoa(os.Getpid()) || ownService.Match(groups)
+	}
+	return inService() && (os.Getppid() == 1 || ownService.Match(groups))
 }
 
 var ownService = regexp.MustCompile(`(?m)/sluice-[^/]*\.service$`)

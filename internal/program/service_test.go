@@ -105,14 +105,15 @@ func TestStatusIsNotThatOfAnotherService(t *testing.T) {
 	}
 }
 
-func TestOwnService(t *testing.T) {
+func TestAWrappedProgramInItsOwnService(t *testing.T) {
+	underRunner(t)
 	for groups, want := range map[string]bool{
 		"0::/system.slice/system-sluice\\x2dapply.slice/sluice-apply@edge.service\n": true,
 		"1:name=systemd:/system.slice/sluice-fetch.service\n0::/\n":                  true,
 		"0::/system.slice/gitlab-runner.service\n":                                   false,
 		"0::/sluice-host.service/payload/system.slice/runner.service\n":              false,
 	} {
-		if ownService.MatchString(groups) != want {
+		if startedIn([]byte(groups)) != want {
 			t.Errorf("%q is of a unit of Sluice's: %t", groups, !want)
 		}
 	}

@@ -55,7 +55,8 @@ func lookUp(get func(name string) string) Settings {
 	return s
 }
 
-// Decode reads lines of the form NAME=VALUE. Empty lines, and those that begin with #, are left out.
+// Decode reads lines of the form NAME=VALUE, also as a shell's profile has them. Empty lines, and those that begin with
+// #, are left out.
 func Decode(data []byte) (Settings, error) {
 	var known Settings
 	values := map[string]string{}
@@ -63,19 +64,28 @@ func Decode(data []byte) (Settings, error) {
 		values[v.name] = ""
 		values[strings.ToLower(v.name)] = ""
 	}
-	for i, line := range strings.Split(string(data), "\n") {
+	for i, line := range strings.Split(strings.TrimPrefix(string(data), "\ufeff"), "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		name, value, hasValue := strings.Cut(line, "=")
+		name, value, hasValue := strings.Cut(strings.TrimPrefix(line, "export "), "=")
+		name = strings.TrimSpace(name)
 		if _, isKnown := values[name]; !isKnown || !hasValue {
 			return Settings{}, fmt.Errorf("line %d must begin with %s=, %s= or %s=", i+1, httpsVariable, httpVariable,
 				exceptVariable)
 		}
-		values[name] = value
+		values[name] = unquoted(strings.TrimSpace(value))
 	}
 	return lookUp(func(name string) string { return values[name] }), nil
+}
+
+// unquoted returns a value without the quotes around it. No URL or list of hosts begins with one.
+func unquoted(value string) string {
+	if last := len(value) - 1; last > 0 && value[0] == value[last] && strings.ContainsRune(`"'`, rune(value[0])) {
+		return unquoted(strings.TrimSpace(value[1:last]))
+	}
+	return value
 }
 
 // Encode returns what Decode reads. It holds the passwords.

@@ -84,3 +84,16 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestFileAsPeopleWriteIt(t *testing.T) {
+	want := Settings{https: "http://user:secret@proxy:3128", except: "a,b"}
+	for _, text := range []string{
+		"HTTPS_PROXY=http://user:secret@proxy:3128\nNO_PROXY=a,b",
+		"\ufeffHTTPS_PROXY = http://user:secret@proxy:3128\r\nNO_PROXY = a,b\r\n",
+		"export https_proxy=\"http://user:secret@proxy:3128\"\nexport no_proxy='a,b'\n",
+	} {
+		if got, err := Decode([]byte(text)); err != nil || got != want {
+			t.Errorf("%q: %#v, %v", text, got, err)
+		}
+	}
+}

@@ -165,7 +165,7 @@ func withTLS(dial dialFunc, host string) dialFunc {
 		secure := tls.Client(conn, &tls.Config{ServerName: host})
 		if err := secure.HandshakeContext(ctx); err != nil {
 			conn.Close()
-			return nil, err
+			return nil, fmt.Errorf("TLS: %w. Most proxies have a URL with http://, also in %s", err, httpsVariable)
 		}
 		return secure, nil
 	}
@@ -179,6 +179,6 @@ func (b brokenRoute) RoundTrip(request *http.Request) (*http.Response, error) {
 		request.Body.Close()
 	}
 	err := fmt.Errorf("%s must be like http://USER:PASSWORD@proxy.example.com:3128, or begin with https:// or "+
-		"socks5://. In a password, write %%2F for /, %%3F for ?, %%23 for # and %%25 for %%", b.variable)
+		"socks5://. In a password, write %%2F for /, %%3F for ?, %%23 for #, %%5C for \\ and %%25 for %%", b.variable)
 	return nil, &Error{Misconfigured: true, err: err}
 }

@@ -150,7 +150,7 @@ var table = []Entry{
 	{
 		Code: VersionLie, Actor: Author, Severity: Fault, Retry: RetryNever,
 		Means: "the version command fails, or prints another version",
-		Do:    "release a new version",
+		Do:    "read what it printed. If the box lacks a library, build for its distribution. Release a new version",
 	},
 	{
 		Code: Mutated, Actor: Author, Severity: Fault, Retry: RetryNever,

@@ -44,7 +44,7 @@ const lockPatience = time.Minute
 
 func newDir(u *url.URL) (Store, error) {
 	if u.Host != "" || !filepath.IsAbs(u.Path) || u.RawQuery != "" {
-		return nil, outcome.Config("SLUICE_STORE: %q must be file:// and an absolute path, as file:///srv/bucket", u)
+		return nil, outcome.Config("the store's URL: %q must be file:// and an absolute path, as file:///srv/bucket", u)
 	}
 	return part{bucket: &dir{filepath.Clean(u.Path)}}, nil
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -26,7 +27,7 @@ const (
 	TokenFile      = "token"      // a bearer token, as `sluice token` prints it
 	ClientCertFile = "client.crt" // or a client certificate, PEM
 	ClientKeyFile  = "client.key"
-	DoorCAFile     = "ca.crt" // who signs the door's certificate, if the system does not know
+	CAFile         = "ca.crt" // who signs the door's certificate, if the system does not know
 )
 
 // Limits of a door's client.
@@ -53,18 +54,18 @@ func newDoor(u *url.URL, id Identity) (Store, error) {
 	path := strings.Trim(u.Path, "/")
 	if u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
 		return nil,
-			outcome.Config("SLUICE_STORE: %q must be like https://door.example.com, or https://door.example.com/fleets/NAME", u)
+			outcome.Config("the store's URL: %q must be like https://door.example.com, or https://door.example.com/fleets/NAME", u)
 	}
 	base := "https://" + u.Host
 	if path != "" {
 		if err := checkKey(path); err != nil {
-			return nil, outcome.Config("SLUICE_STORE: %w", err)
+			return nil, outcome.Config("the store's URL: %w", err)
 		}
 		base += "/" + path
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS13}
 	files := map[string][]byte{}
-	for _, name := range []string{TokenFile, ClientCertFile, ClientKeyFile, DoorCAFile} {
+	for _, name := range []string{TokenFile, ClientCertFile, ClientKeyFile, CAFile} {
 		var err error
 		if files[name], err = readIdentity(id(name)); err != nil {
 			return nil, err
@@ -78,10 +79,10 @@ func newDoor(u *url.URL, id Identity) (Store, error) {
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
-	if ca := files[DoorCAFile]; ca != nil {
+	if ca := files[CAFile]; ca != nil {
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(ca) {
-			return nil, outcome.Config("%q holds no certificate", id(DoorCAFile))
+			return nil, outcome.Config("%q holds no certificate", origin(id(CAFile)))
 		}
 	}
 	transport, err := throughProxy(&http.Transport{DialContext: dial,
@@ -137,7 +138,7 @@ func (d *door) ask(ctx context.Context, method, key, query string, header map[st
 		r.Header.Set("Authorization", "Bearer "+d.token)
 	}
 	a, err := d.client.Do(r)
-	if fault := proxyFault(err); fault != nil {
+	if fault := cmp.Or(proxyFault(err), authorityFault(err)); fault != nil {
 		return nil, fault
 	}
 	if err != nil {

@@ -28,7 +28,7 @@ func Proxies(id Identity) (proxy.Settings, error) {
 		}
 		settings, err := proxy.Decode(data)
 		if err != nil {
-			return settings, outcome.Config("%q: %w", path, err)
+			return settings, outcome.Config("%q: %w", origin(path), err)
 		}
 		return settings, nil
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/md5"
+	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -89,24 +90,28 @@ func newS3(u *url.URL, id Identity) (Store, error) {
 	q := u.Query()
 	for name := range q {
 		if name != "endpoint" && name != "region" {
-			return nil, outcome.Config("SLUICE_STORE: s3:// takes endpoint and region, not %q", name)
+			return nil, outcome.Config("the store's URL: s3:// takes endpoint and region, not %q", name)
 		}
+	}
+	// Beside a ; or without the ?, the endpoint is part of something else, and AWS would get the requests.
+	if !q.Has("endpoint") && strings.Contains(u.Path+u.RawQuery, "endpoint=") {
+		return nil, outcome.Config("the store's URL: write s3://bucket/prefix?endpoint=URL&region=NAME, with ? and &")
 	}
 	endpoint, secure := "s3.amazonaws.com", true
 	if raw := q.Get("endpoint"); raw != "" {
 		e, err := url.Parse(raw)
 		if err != nil || e.Host == "" || (e.Scheme != "http" && e.Scheme != "https") || strings.Trim(e.Path, "/") != "" {
-			return nil, outcome.Config("SLUICE_STORE: endpoint %q must be like https://s3.example.com", raw)
+			return nil, outcome.Config("the store's URL: endpoint %q must be like https://s3.example.com", raw)
 		}
 		endpoint, secure = e.Host, e.Scheme == "https"
 	}
 	if u.Host == "" {
-		return nil, outcome.Config("SLUICE_STORE: %q names no bucket: write s3://bucket/prefix?endpoint=…", u)
+		return nil, outcome.Config("the store's URL: %q names no bucket: write s3://bucket/prefix?endpoint=…", u)
 	}
 	prefix := strings.Trim(u.Path, "/")
 	if prefix != "" {
 		if err := checkKey(prefix); err != nil {
-			return nil, outcome.Config("SLUICE_STORE: %w", err)
+			return nil, outcome.Config("the store's URL: %w", err)
 		}
 		prefix += "/"
 	}
@@ -115,6 +120,11 @@ func newS3(u *url.URL, id Identity) (Store, error) {
 	transport.ResponseHeaderTimeout = headerTimeout
 	transport.DisableCompression = true // some MB could become some GB
 	transport.MaxIdleConns, transport.MaxIdleConnsPerHost = s3Connections, s3Connections
+	authorities, err := s3Authorities(id)
+	if err != nil {
+		return nil, err
+	}
+	transport.TLSClientConfig = &tls.Config{RootCAs: authorities}
 	proxied, err := throughProxy(transport, id)
 	if err != nil {
 		return nil, err
@@ -123,7 +133,7 @@ func newS3(u *url.URL, id Identity) (Store, error) {
 	core, err := minio.NewCore(endpoint, &minio.Options{Creds: credentials.New(provider), Secure: secure,
 		Region: q.Get("region"), Transport: pages{paced{Patient{proxied}}}, MaxRetries: s3Retries})
 	if err != nil {
-		return nil, outcome.Config("SLUICE_STORE: %w", err)
+		return nil, outcome.Config("the store's URL: %w", err)
 	}
 	return part{bucket: &s3{core: *core, bucket: u.Host, prefix: prefix, url: u.String(), credentials: provider}}, nil
 }

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -34,11 +33,7 @@ type credentialsError struct {
 func (e credentialsError) Is(target error) bool { return target == e.kind }
 
 func (e credentialsError) Error() string {
-	cause := e.cause.Error()
-	if exit := new(exec.ExitError); errors.As(e.cause, &exit) {
-		cause = fmt.Sprintf("credential_process: %s: %s", cause, exit.Stderr)
-	}
-	return fmt.Sprintf("getting the S3 credentials of %s: %s", e.source, line(cause))
+	return fmt.Sprintf("getting the S3 credentials of %s: %s", e.source, line(e.cause.Error()))
 }
 
 // A source is where credentials come from.
@@ -111,6 +106,9 @@ func (s *source) retrieve(cc *credentials.CredContext) (credentials.Value, error
 	if err == nil && (value.AccessKeyID == "" || value.SecretAccessKey == "") {
 		err = errors.New("the access key or its secret is missing")
 	}
+	if err == nil && strings.ContainsAny(value.AccessKeyID+value.SecretAccessKey+value.SessionToken, "\r\n") {
+		err = errors.New("one of them has a line end in it, as a file from Windows leaves")
+	}
 	switch {
 	case err == nil:
 		return value, nil
@@ -118,6 +116,20 @@ func (s *source) retrieve(cc *credentials.CredContext) (credentials.Value, error
 		return credentials.Value{}, credentialsError{s.name, err, ErrTransient}
 	}
 	return credentials.Value{}, credentialsError{s.name, err, ErrDenied}
+}
+
+// HasEnvironmentKeys reports whether the environment has S3 credentials, or a part of them.
+func HasEnvironmentKeys() bool {
+	found, _ := environmentKeys()
+	return found != nil
+}
+
+// ClearEnvironmentKeys removes the variables that count above the S3File of an identity.
+func ClearEnvironmentKeys() {
+	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY", "AWS_SECRET_ACCESS_KEY", "AWS_SECRET_KEY",
+		"AWS_PROFILE"} {
+		_ = os.Unsetenv(name) // it fails on no Unix
+	}
 }
 
 func environmentKeys() (*source, error) {
@@ -134,7 +146,7 @@ func (c *s3Credentials) boxIdentity() (*source, error) {
 		return nil, nil
 	}
 	own := newProfile(file)
-	return &source{Provider: own, name: fmt.Sprintf("profile %q in %q", own.Profile, file)}, nil
+	return &source{Provider: own, name: fmt.Sprintf("profile %q in %q", own.Profile, origin(file))}, nil
 }
 
 // workloadRole is the role that Kubernetes or ECS gives to a container.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,11 +41,12 @@ func (s *s3) fault(err error, tried action, key string) error {
 	if errors.Is(err, ErrTooLarge) || errors.As(err, new(credentialsError)) {
 		return err
 	}
-	if fault := proxyFault(err); fault != nil {
+	if fault := cmp.Or(proxyFault(err), authorityFault(err)); fault != nil {
 		return fault
 	}
 	r := minio.ToErrorResponse(err)
-	said := fmt.Sprintf("%s (%d %s)", line(r.Message), r.StatusCode, line(r.Code))
+	code := strings.TrimPrefix(line(r.Code), fmt.Sprint(r.StatusCode, " ")) // without a body, it is the status line
+	said := fmt.Sprintf("%s (%d %s)", line(r.Message), r.StatusCode, code)
 	switch {
 	case r.Code == minio.NoSuchKey || r.Code == "NotFound" && r.StatusCode == http.StatusNotFound:
 		return fs.ErrNotExist
@@ -68,7 +70,8 @@ func (s *s3) fault(err error, tried action, key string) error {
 		return fmt.Errorf("%w: %s. No credentials were found: %s", ErrDenied, said, anonymous)
 	case r.Code == minio.AccessDenied:
 		return fmt.Errorf("%w: %s. The credentials of %s need %s", ErrDenied, said, source, s.rights(tried, key))
-	case r.StatusCode == http.StatusForbidden: // an unknown key, a wrong secret, a wrong clock: no right would help
+	case r.StatusCode == http.StatusForbidden, r.Code == "InvalidToken", r.Code == "ExpiredToken":
+		// An unknown key, a wrong secret, a wrong clock: no right would help.
 		return fmt.Errorf("%w: %s. The credentials are those of %s", ErrDenied, said, source)
 	}
 	return fmt.Errorf("%w: %s", ErrDenied, said)

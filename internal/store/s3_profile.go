@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"gopkg.in/ini.v1"
@@ -21,6 +22,8 @@ var credentialKeys = []string{"aws_access_key_id", "aws_secret_access_key", "cre
 type profile struct {
 	credentials.FileAWSCredentials
 	files []string // that minio-go reads, and that may exist
+
+	processValue *credentials.Value // the last answer of its credential_process, if it has one
 }
 
 // newProfile returns the profile that AWS_PROFILE names, or the default one: of a file, or with "" of the user's.
@@ -66,9 +69,9 @@ func sharedProfile() (*source, error) {
 	return nil, nil
 }
 
-// settings returns which of credentialKeys the profile has.
-func (p *profile) settings() ([]string, error) {
-	var found []string
+// settings returns the values of credentialKeys that the profile has.
+func (p *profile) settings() (map[string]string, error) {
+	found := map[string]string{}
 	for _, file := range p.files {
 		text, err := os.ReadFile(file)
 		if errors.Is(err, fs.ErrNotExist) && file != p.Filename {
@@ -77,17 +80,32 @@ func (p *profile) settings() ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		parsed, err := ini.Load(text)
+		parsed, err := ini.LoadSources(ini.LoadOptions{PreserveSurroundedQuote: true, SpaceBeforeInlineComment: true}, text)
 		if err != nil { // which quotes the line, with its secret
-			return nil, fmt.Errorf("%q has a line that is neither [profile] nor name = value", file)
+			return nil, fmt.Errorf("%q has a line that is neither [profile] nor name = value: %s", origin(file), p.form())
 		}
 		for _, key := range credentialKeys {
-			if parsed.Section(p.Profile).HasKey(key) || parsed.Section("profile "+p.Profile).HasKey(key) {
-				found = append(found, key)
+			for _, name := range []string{"profile " + p.Profile, p.Profile} {
+				if section := parsed.Section(name); section.HasKey(key) {
+					found[key] = section.Key(key).Value()
+				}
 			}
 		}
 	}
 	return found, nil
+}
+
+// form says what a file must have.
+func (p *profile) form() string {
+	return fmt.Sprintf("it takes the three lines [%s], aws_access_key_id = … and aws_secret_access_key = …", p.Profile)
+}
+
+func (p *profile) IsExpired() bool {
+	if p.processValue == nil {
+		return p.FileAWSCredentials.IsExpired()
+	}
+	end := p.processValue.Expiration
+	return !end.IsZero() && time.Until(end) < time.Minute
 }
 
 func (p *profile) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
@@ -96,14 +114,23 @@ func (p *profile) RetrieveWithCredContext(cc *credentials.CredContext) (credenti
 		return credentials.Value{}, err
 	}
 	if len(settings) == 0 {
-		return credentials.Value{}, fmt.Errorf("there is no such profile with credentials in %q", p.files)
+		return credentials.Value{}, fmt.Errorf("there is no such profile with credentials: %s", p.form())
 	}
 	// minio-go passes over these, and would sign with other keys of the profile.
 	for _, key := range []string{"role_arn", "login_session"} {
-		if slices.Contains(settings, key) {
+		if _, there := settings[key]; there {
 			return credentials.Value{}, fmt.Errorf("%s is not supported: use another profile with 'credential_process = "+
 				"aws configure export-credentials --profile %s'", key, p.Profile)
 		}
+	}
+	p.processValue = nil
+	if command := settings["credential_process"]; command != "" && settings["aws_access_key_id"] == "" &&
+		settings["sso_role_name"] == "" {
+		value, err := runCredentialProcess(command)
+		if err == nil {
+			p.processValue = &value
+		}
+		return value, err
 	}
 	return p.FileAWSCredentials.RetrieveWithCredContext(cc)
 }

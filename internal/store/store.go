@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"sluice/internal/contract"
+	"sluice/internal/layout"
 	"sluice/internal/outcome"
 )
 
@@ -135,6 +136,14 @@ func Credentials(name string) string {
 	return filepath.Join(dir, "identity_"+name)
 }
 
+// origin returns the file of the box that a path of Credentials is a copy of, and any other path as it is.
+func origin(path string) string {
+	if name, isCopy := strings.CutPrefix(path, Credentials("")); isCopy && name != path {
+		return filepath.Join(string(layout.Identity), name)
+	}
+	return path
+}
+
 // IdentityIn is what systemd has handed to this program; by hand, the folder itself. A program that can look into the
 // folder takes from there what it was not handed: its credentials may be those of a CI runner, whose job it is.
 func IdentityIn(folder string) Identity {
@@ -159,10 +168,10 @@ func Open(raw string) (Store, error) { return OpenAs(raw, Credentials) }
 func OpenAs(raw string, id Identity) (Store, error) {
 	u, err := url.Parse(raw)
 	if err != nil || u.Scheme == "" {
-		return nil, outcome.Config("SLUICE_STORE is no URL: %s", Kinds)
+		return nil, outcome.Config("the store is no URL: %s", Kinds)
 	}
 	if u.User != nil {
-		return nil, outcome.Config("SLUICE_STORE must not hold credentials: see the operating guide for where they go")
+		return nil, outcome.Config("the store's URL must not hold credentials: see the operating guide for where they go")
 	}
 	switch u.Scheme {
 	case "file":
@@ -172,7 +181,7 @@ func OpenAs(raw string, id Identity) (Store, error) {
 	case "https":
 		return newDoor(u, id)
 	}
-	return nil, outcome.Config("SLUICE_STORE: %q is no kind of store: %s", u.Scheme, Kinds)
+	return nil, outcome.Config("the store's URL: %q is no kind of store: %s", u.Scheme, Kinds)
 }
 
 func checkKey(key string) error {

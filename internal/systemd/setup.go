@@ -198,6 +198,10 @@ const maxQuoted = 4
 // suspects returns the directives of a unit that ask for a step. If the manager has named a path that some of them
 // have, it returns only those.
 func (s setupStep) suspects(options []*unit.UnitOption, said []string) []string {
+	if hasPre := slices.ContainsFunc(options, func(o *unit.UnitOption) bool { return o.Name == execStartPre }); hasPre &&
+		s.name == "NAMESPACE" && strings.Contains(strings.Join(said, " "), "/run/credentials/") {
+		return []string{"ExecStartPre= beside LoadCredential=, which takes systemd 252"}
+	}
 	var set []*unit.UnitOption
 	for _, option := range options {
 		switch {

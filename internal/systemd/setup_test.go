@@ -42,6 +42,14 @@ SetCredential=word:secret
 	}
 }
 
+func TestAnOldSystemdHasNoCredentialsBeforeTheStart(t *testing.T) {
+	options := []*unit.UnitOption{{Name: "ExecStartPre", Value: "/bin/true"}, {Name: "DynamicUser", Value: "yes"}}
+	said := []string{"Failed to set up mount namespacing: /run/systemd/unit-root/run/credentials/a.service: No such file"}
+	if got := setupSteps[226].suspects(options, said); len(got) != 1 || !strings.HasPrefix(got[0], "ExecStartPre=") {
+		t.Errorf("%q", got)
+	}
+}
+
 func TestSetupFailed(t *testing.T) {
 	const cldKilled = 2
 	before := CommandExit{Directive: execStartPre, Code: cldExited, Status: 217}

@@ -90,6 +90,8 @@ func (u Unit) Ended() string {
 		return fmt.Sprintf("its %s= %s (%s)", u.Culprit.Directive, howEnded(u.Culprit.Code, u.Culprit.Status), u.Result)
 	case u.ExitCode != 0:
 		return fmt.Sprintf("it %s (%s)", howEnded(u.ExitCode, u.ExitStatus), u.Result)
+	case u.Unmet:
+		return "it was not started, because one of its Condition…= lines is not met"
 	case u.NRestarts > 0:
 		return "it ended, and was started again"
 	}

@@ -52,7 +52,7 @@ func follow(ctx context.Context, b bench, dir, url, token string, cert []byte) (
 	seed := signed.Key(label(0)).Seed()
 	if err := errors.Join(os.MkdirAll(identity, 0o755), os.WriteFile(filepath.Join(identity, fetch.KeyFile), seed, 0o600),
 		os.WriteFile(filepath.Join(identity, store.TokenFile), []byte(token), 0o600),
-		os.WriteFile(filepath.Join(identity, store.DoorCAFile), cert, 0o600)); err != nil {
+		os.WriteFile(filepath.Join(identity, store.CAFile), cert, 0o600)); err != nil {
 		return nil, err
 	}
 	f := &follower{exec.CommandContext(ctx, filepath.Join(b.bin, "fetch"), "watch", "-root", dir, "-store", url, "-label",

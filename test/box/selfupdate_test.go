@@ -182,8 +182,9 @@ func TestTrialIsPutBack(t *testing.T) {
 	if !ok || trial.Version != "broken" || string(trial.Prior) != builtVersion(t) {
 		t.Fatalf("%+v, %v", trial, err)
 	}
-	if out := must[string](t)(f.Sluice(ctx, "box", "-json")); !strings.Contains(out, "trial") {
-		t.Errorf("`sluice box` says nothing of the trial: %s", out)
+	// It exits with 1 as soon as verify has failed.
+	if out, err := f.Sluice(ctx, "box", "-json"); !strings.Contains(out, `"trial": {`) {
+		t.Errorf("`sluice box` says nothing of the trial: %s, %v", out, err)
 	}
 	// It is at it for an hour.
 	trial.UptimeS = 3601

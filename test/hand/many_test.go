@@ -80,7 +80,7 @@ func (g *gate) identity(label contract.Label) store.Identity {
 	dir := filepath.Join(g.w.dir, "identity-"+string(label))
 	g.w.must(os.Mkdir(dir, 0o700))
 	g.w.must(os.WriteFile(filepath.Join(dir, store.TokenFile), []byte(made), 0o600))
-	g.w.must(os.WriteFile(filepath.Join(dir, store.DoorCAFile), g.authority.PEM, 0o644))
+	g.w.must(os.WriteFile(filepath.Join(dir, store.CAFile), g.authority.PEM, 0o644))
 	return func(name string) string { return filepath.Join(dir, name) }
 }
 

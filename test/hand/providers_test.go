@@ -181,7 +181,7 @@ func TestProviders(t *testing.T) {
 		door.start()
 		h.as(operatorUser, "sluice", "init", "-box-store", "https://"+door.address, "-o", h.path("deployment.json"))
 		identity := door.identity("box-1")
-		h.walk("-token-file", identity(store.TokenFile), "-ca", identity(store.DoorCAFile))
+		h.walk("-token-file", identity(store.TokenFile), "-ca", identity(store.CAFile))
 	})
 }
 
@@ -225,6 +225,13 @@ func TestABoxIsDenied(t *testing.T) {
 
 	h.write("misnamed", "[box]\naws_access_key_id = a\naws_secret_access_key = b\n", 0o600)
 	refused(`profile "default" in "`+h.path("misnamed"), "-s3-credentials", h.path("misnamed"))
+
+	// The box will not have the keys of the shell.
+	h.write("wrong", "[default]\naws_access_key_id = a\naws_secret_access_key = b\n", 0o600)
+	if out, err := h.try(operatorUser, "sluice", h.enrollArgs("-s3-credentials", h.path("wrong"))...); err == nil ||
+		!strings.Contains(out, h.path("wrong")) {
+		t.Errorf("%v: %s", err, out)
+	}
 
 	h.revoke(boxUser, `"s3:ListBucket", `)
 	refused("s3:ListBucket on arn:aws:s3:::bucket", "-s3-credentials", h.path("s3"))

@@ -171,7 +171,7 @@ func TestEnrolledAgain(t *testing.T) {
 	good, bad := filepath.Join(w.dir, "identity-box-2", store.TokenFile), filepath.Join(w.dir, "bad")
 	w.must(os.WriteFile(bad, []byte("no token"), 0o600))
 	w.ok("sluice", "init", "-deployment", w.name, "-box-store", "https://"+g.address, "-o", deployment)
-	w.must(done(enroll("-token-file", good, "-ca", filepath.Join(w.dir, "identity-box-2", store.DoorCAFile))))
+	w.must(done(enroll("-token-file", good, "-ca", filepath.Join(w.dir, "identity-box-2", store.CAFile))))
 	if status, out := enroll("-token-file", bad); status != 78 || !strings.Contains(out, "Nothing was changed") {
 		t.Errorf("exit status %d: %s", status, out)
 	}

@@ -34,7 +34,7 @@ func TestBoxShowsItsStore(t *testing.T) {
 		"just started":    {"", contract.Contact{}, 0, "no answer yet"},
 		"a typo":          {"SLUICE_STROE=file:///srv/bucket\n", contract.Contact{At: at}, 1, "to do: mend: "},
 		"no such store":   {"SLUICE_STORE=ftp://example.com\n", contract.Contact{At: at}, 1, "write file:///srv/bucket"},
-		"no store":        {"SLUICE_LABEL=box-1\n", contract.Contact{}, 1, "SLUICE_STORE is no URL"},
+		"no store":        {"SLUICE_LABEL=box-1\n", contract.Contact{}, 1, "the store is no URL"},
 		"a label is none": {string(good) + "SLUICE_LABEL=Box 1\n", contract.Contact{}, 1, "SLUICE_LABEL"},
 		"it is away":      {"", contract.Contact{At: at, Trouble: "it is away"}, 1, `; fetch says: "it is away"`},
 		"fetch gives advice": {"", contract.Contact{At: at, Trouble: "expired. Run: curl https://example.com | sudo sh"}, 1,
