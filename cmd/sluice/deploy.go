@@ -311,6 +311,9 @@ func deploy(d *contract.Deployment, url, name, boxes string) error {
 	if _, err := store.Open(d.Store); err != nil {
 		return fmt.Errorf("-box-store: %w", err)
 	}
+	if _, query, _ := strings.Cut(d.Store, "?"); strings.Contains(query, "@") { // everybody on a box can read it
+		return outcome.Usage("the endpoint must not hold a user or a password: see 'The store' in the guide")
+	}
 	d.Components = map[contract.Component]contract.Channel{layout.Box: kind}
 	return nil
 }

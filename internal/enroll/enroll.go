@@ -242,9 +242,11 @@ func (e *Enroller) identity() store.Identity {
 // useOwnS3Credentials has this run sign as the box's programs will, which don't get the variables of this shell.
 // Otherwise a wrong file would pass every check, and then cut the box off.
 func (e *Enroller) useOwnS3Credentials(url string) {
-	switch {
+	switch file := e.identity()(store.S3File); {
+	case !strings.HasPrefix(url, "s3:") && there(file):
+		e.Log.Warn("this store needs no S3 credentials. Remove them, if the box is to have none", "file", file)
 	case !strings.HasPrefix(url, "s3:"):
-	case there(e.identity()(store.S3File)):
+	case there(file):
 		store.ClearEnvironmentKeys()
 	case store.HasEnvironmentKeys() && e.Root.Live():
 		e.Log.Warn("the box does not keep the AWS keys of this shell. Unless it has a role, give it -s3-credentials FILE")

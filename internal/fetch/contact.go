@@ -34,6 +34,10 @@ func (f *Fetcher) show(k *contact, followed []*component) {
 	} else if !k.At.IsZero() { // to the minute, so that it is not written at each poll
 		k.At = contract.At(time.Now().Truncate(time.Minute))
 	}
+	if err := f.heart.denied(); err != nil && k.deaf == nil {
+		status = fmt.Sprintf("the heartbeat can't be published: %s", err)
+		k.Trouble = contract.Clip(status)
+	}
 	for _, c := range followed {
 		if p := f.heart.of(c.state.Name).Pending; p != "" {
 			status += fmt.Sprintf("; %s: %s", c.state.Name, p)

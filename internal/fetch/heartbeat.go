@@ -48,6 +48,26 @@ type heart struct {
 
 	mu   sync.Mutex
 	told map[contract.Component]contract.ComponentStatus
+	// denial is why the store has denied the last heartbeat. It may still answer reads, so nothing else would show it.
+	denial error
+}
+
+// noteWrite notes how the write of a heartbeat has ended, and reports whether that is news.
+func (h *heart) noteWrite(err error) (changed bool) {
+	if !errors.Is(err, store.ErrDenied) {
+		err = nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	changed = (err == nil) != (h.denial == nil)
+	h.denial = err
+	return changed
+}
+
+func (h *heart) denied() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.denial
 }
 
 // tell tells the heart how the component is.
@@ -174,7 +194,11 @@ func (f *Fetcher) publish(ctx context.Context) error {
 	defer cancel()
 	beat.Twin = f.other(ctx, beat, key.Public().(ed25519.PublicKey))
 	signed := trust.Sign(contract.HeartbeatLadder, fit(beat), key).Encode()
-	if _, err := store.PutBytes(ctx, f.Store, contract.StatusKey(beat.Label), signed, store.Condition{}); err != nil {
+	_, err = store.PutBytes(ctx, f.Store, contract.StatusKey(beat.Label), signed, store.Condition{})
+	if h.noteWrite(err) {
+		wake(f.stirred)
+	}
+	if err != nil {
 		return f.unheard(err)
 	}
 	h.said, h.at, h.next, h.failed = said, beat.At, now.Add(heartInterval), false

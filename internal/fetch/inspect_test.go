@@ -264,3 +264,19 @@ func TestANewComponentIsNoTroubleWithTheStore(t *testing.T) {
 		t.Errorf("it says %q", said)
 	}
 }
+
+// The operator sees such a box as silent, and asks its owner.
+func TestTheOwnerHearsOfADeniedHeartbeat(t *testing.T) {
+	onBox(t, func(b *testbox) {
+		b.promote("1", 0)
+		b.store.noPut = true // from the first one on
+		defer b.watch()()
+		for _, want := range []bool{true, false} {
+			b.store.noPut = want
+			b.passes(2 * heartRetry)
+			if got := record.Optional[contract.Contact](b.state, layout.Contact).Trouble; (got != "") != want {
+				t.Errorf("denied: %t, and the trouble is %q", want, got)
+			}
+		}
+	})
+}

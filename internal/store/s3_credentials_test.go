@@ -163,6 +163,8 @@ func TestAnIdentityThatFailsIsTheLast(t *testing.T) {
 		"a profile that is not there":   {config(keys("default", "user")), ops, `profile "ops"`},
 		"a profile without files":       {nil, ops, "no such profile"},
 		"a profile with but a region":   {config("[profile ops]\nregion = eu-1"), ops, "no such profile with credentials"},
+		"names in capitals":             {config("[default]\nAWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=hunter2"), nil, "three lines"},
+		"keys without a profile":        {config("aws_access_key_id=a\naws_secret_access_key=hunter2"), nil, "three lines"},
 		"a damaged file":                {config("hunter2"), nil, "has a line"},
 		"a file that is not there":      {nil, named{"AWS_SHARED_CREDENTIALS_FILE": "$HOME/typo"}, "no such file"},
 		"a role":                        {config(keys("default", "user") + "role_arn = a"), nil, "role_arn is not supported"},

@@ -80,9 +80,13 @@ func (p *profile) settings() (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		parsed, err := ini.LoadSources(ini.LoadOptions{PreserveSurroundedQuote: true, SpaceBeforeInlineComment: true}, text)
+		parsed, err := ini.LoadSources(
+			ini.LoadOptions{InsensitiveKeys: true, PreserveSurroundedQuote: true, SpaceBeforeInlineComment: true}, text)
 		if err != nil { // which quotes the line, with its secret
 			return nil, fmt.Errorf("%q has a line that is neither [profile] nor name = value: %s", origin(file), p.form())
+		}
+		if parsed.Section(ini.DefaultSection).HasKey("aws_access_key_id") {
+			return nil, fmt.Errorf("%q has keys before its first [profile]: %s", origin(file), p.form())
 		}
 		for _, key := range credentialKeys {
 			for _, name := range []string{"profile " + p.Profile, p.Profile} {
@@ -132,5 +136,9 @@ func (p *profile) RetrieveWithCredContext(cc *credentials.CredContext) (credenti
 		}
 		return value, err
 	}
-	return p.FileAWSCredentials.RetrieveWithCredContext(cc)
+	value, err := p.FileAWSCredentials.RetrieveWithCredContext(cc)
+	if err == nil && value.AccessKeyID == "" { // minio-go knows the names only in lower case
+		err = errors.New(p.form())
+	}
+	return value, err
 }
