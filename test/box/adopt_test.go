@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -99,8 +100,16 @@ func TestHealHasRootLook(t *testing.T) {
 	must[string](t)(f.Exec(ctx, "sh", "-c", "echo '# edited' >>/etc/systemd/system/edge.service"))
 	tells := func(refs ...string) {
 		t.Helper()
-		must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
+		f.runsAnew(t, "sluice-heal.service")
+		// Root does not look while somebody has the lock, be it heal itself. Then it does at heal's next turn.
+		turn := time.NewTicker(10 * time.Second)
+		defer turn.Stop()
 		must[struct{}](t)(struct{}{}, Until(ctx, "root to look", RollTime, func() (bool, error) {
+			select {
+			case <-turn.C:
+				f.runsAnew(t, "sluice-heal.service")
+			default:
+			}
 			d, _, err := record.Load[contract.Drift](f.State("edge"), layout.Drift)
 			told := []string{}
 			for _, r := range d.Refs {

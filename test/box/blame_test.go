@@ -64,7 +64,8 @@ func TestReleasesAreNotBlamed(t *testing.T) {
 		t.Error("the instance was not restarted")
 	}
 
-	if r := promote("3", "/bin/false", outcome.RolledBack); r.Reason.Code() != reason.Gate {
+	// Its start fails: a main process counts as up until it has had the processor to end.
+	if r := promote("3", good+"\nExecStartPre=/bin/false", outcome.RolledBack); r.Reason.Code() != reason.Gate {
 		t.Errorf("a bad release: %s", r.Reason)
 	}
 	run("systemctl", "is-active", "shop.service", "shop@a.service")

@@ -51,10 +51,12 @@ func TestConsoleGuide(t *testing.T) {
 	o.write("s3/fleet/.keep", "", 0o644)
 	w.runs(atBucket, nil, gateway, "--access", "operator", "--secret", "operator-secret", "--port", ":443", "--cert", cert,
 		"--key", key, "--quiet", "--region", "eu-1", "posix", o.at("s3"))
+	w.awaitPort(atDoor, atBucket, "443")
 	cert, key = certificate(atDoor)
 	w.runs(atDoor, []string{"AWS_ACCESS_KEY_ID=operator", "AWS_SECRET_ACCESS_KEY=operator-secret",
 		"SSL_CERT_FILE=" + o.at("ca.crt")}, filepath.Join(o.bin, "sluice-door"), "-store",
 		"s3://fleet?endpoint=https://s3.example.com&region=eu-1", "-cert", cert, "-tls-key", key)
+	w.awaitPort(atShop, atDoor, "8443")
 	wanted := o.vendor(w)
 
 	machine := func(name string, system System) *Box {

@@ -14,11 +14,13 @@ import (
 )
 
 // notes is a service that migrates its database when it starts, and can't read that of a newer release. A client waits
-// at its socket all the time, so that the manager starts it whenever it is down.
+// at its socket all the time, so that the manager starts it whenever it is down. Its start ends when it has migrated or
+// given up, so that no gate passes before.
 func notes(version int, user, gate string) map[string]string {
 	program := fmt.Sprintf(`#!/bin/sh
 [ "$1" = version ] && { echo notes %[1]d; exit; }
 [ "$1" = works ] && { sleep 2; exit 1; }
+[ "$1" = started ] && { while is=$(cat "/proc/$MAINPID/comm") && [ "$is" != sleep ]; do sleep .05; done; exit 0; }
 cd "$STATE_DIRECTORY" || exit 1
 have=$(cat version 2>/dev/null || echo 0)
 [ "$have" -gt %[1]d ] && { echo "the database is of version $have"; exit 78; }
@@ -28,7 +30,8 @@ exec sleep infinity
 `, version)
 	return map[string]string{
 		"bin/notes": program,
-		"units/notes.service": "[Service]\nType=exec\nExecStart=/opt/sluice/notes/current/bin/notes\n" + user +
+		"units/notes.service": "[Service]\nType=exec\nExecStart=/opt/sluice/notes/current/bin/notes\n" +
+			"ExecStartPost=-/opt/sluice/notes/current/bin/notes started\n" + user +
 			"StateDirectory=notes\nRestart=on-failure\nRestartPreventExitStatus=78\n[Install]\nWantedBy=multi-user.target\n",
 		"units/notes.socket": "[Socket]\nListenStream=127.0.0.1:7070\n[Install]\nWantedBy=sockets.target\n",
 		"manifest.json": fmt.Sprintf(`{"component": "notes", "version": "%d", "version_command": ["bin/notes", "version"],
@@ -86,9 +89,11 @@ func TestDataGoesBack(t *testing.T) {
 		have, err := f.Exec(ctx, "cat", "/var/lib/notes/version")
 		return have == "20\n", err
 	}))
+	must[string](t)(f.Sluice(ctx, "hold")) // not while the data is looked at
 	must[struct{}](t)(struct{}{}, errors.Join(f.Cut(), f.Boot(ctx)))
 	must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
 	has(version)
+	must[string](t)(f.Sluice(ctx, "resume"))
 
 	// Once a release has passed its gate, only an operator brings the old data back, also after he has tried without it.
 	promote(30, plain, Quick, outcome.Applied)
@@ -160,6 +165,7 @@ func TestDataBehindALink(t *testing.T) {
 		t.Errorf("the barrier is still there: %s", left)
 	}
 
+	f.awaitEndOf(t, "sluice-apply@notes.service") // a start would share the end of the run that has gone back
 	sh("echo SLUICE_CHANNEL=none >/etc/sluice/notes.conf; systemctl start sluice-apply@notes")
 	if shown := sh("test ! -e /opt/sluice/notes/good; sluice box || true"); !strings.Contains(shown,
 		"kept: what notes 2 wrote before it failed,") {

@@ -104,6 +104,20 @@ func (o *office) opens() {
 	o.wires = wire(o.t, "box door")
 	o.wires.runs("door", nil, filepath.Join(o.bin, "sluice-door"), "-store", o.bucket, "-listen", doorAddress+":8443",
 		"-cert", cert, "-tls-key", key)
+	o.wires.awaitPort("box", "door", "8443")
+}
+
+// awaitPort waits until one machine can connect to another.
+func (w *wiring) awaitPort(from, to, port string) {
+	w.t.Helper()
+	ctx := w.t.Context()
+	must[struct{}](w.t)(struct{}{}, Until(ctx, to+" to listen", RollTime, func() (bool, error) {
+		c, err := w.dials(from, to)(ctx, "tcp", to+":"+port)
+		if err != nil {
+			return false, err
+		}
+		return true, c.Close()
+	}))
 }
 
 // publish makes a vendor's release of one component, which a real minisign signs with vendor.key.
@@ -153,14 +167,14 @@ func TestBehindADoor(t *testing.T) {
 	const rules = "Type=exec\nExecStartPre=-/sbin/ip route %s prohibit " + doorAddress + "/32\n"
 	release := func(version string) {
 		t.Helper()
-		does := "del"
+		does, within := "del", "5m"
 		if strings.HasSuffix(version, "-cut") {
-			does = "add"
+			does, within = "add", "5s"
 		}
 		files := sleeper("quick", version, "1s")
 		for path, text := range files {
 			text = strings.Replace(text, "Type=exec\n", fmt.Sprintf(rules, does), 1)
-			files[path] = strings.Replace(text, `"gate": {`, `"gate": {"probes": [{"store": "5s"}], `, 1)
+			files[path] = strings.Replace(text, `"gate": {`, `"gate": {"probes": [{"store": "`+within+`"}], `, 1)
 		}
 		o.publish("quick", version, files)
 	}

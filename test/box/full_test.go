@@ -2,10 +2,12 @@ package box
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	mathrand "math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -118,6 +120,14 @@ func TestFullDisks(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			version := fmt.Sprint(i + 2)
 			file := bundle(t, version, c.zeroes)
+			// If fetch removed the last download after the disk is filled, that would be room for this one.
+			must[struct{}](t)(struct{}{}, Until(ctx, "the last download to go", RollTime, func() (bool, error) {
+				left, err := filepath.Glob(filepath.Join(state.Path(layout.Incoming), "*"))
+				last := fmt.Sprint(i + 1)
+				return !slices.ContainsFunc(left, func(path string) bool {
+					return filepath.Base(path) == last || filepath.Base(path) == "."+last+durable.TempSuffix
+				}), errors.Join(err, fmt.Errorf("there is %q", left))
+			}))
 			var p contract.Pointer
 			var free func()
 			if c.downloaded { // it fills up after that

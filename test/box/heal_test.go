@@ -42,6 +42,23 @@ func (f *Fleet) arrives(t *testing.T, version string) {
 		must[string](t)(f.Bundle(ctx, "edge"+version, sleeper("edge", version, "100ms"))))), outcome.Applied))
 }
 
+// runsAnew has a oneshot run from its beginning. A start would only wait for a run that is under way, and that may
+// have looked at the box too early.
+func (f *Fleet) runsAnew(t *testing.T, unit string) {
+	t.Helper()
+	f.awaitEndOf(t, unit)
+	must[string](t)(f.Exec(t.Context(), "systemctl", "start", unit))
+}
+
+// awaitEndOf waits until a oneshot does not run.
+func (f *Fleet) awaitEndOf(t *testing.T, unit string) {
+	t.Helper()
+	must[struct{}](t)(struct{}{}, Until(t.Context(), unit+" to end", RollTime, func() (bool, error) {
+		out, err := f.Exec(t.Context(), "systemctl", "show", "-P", "ActiveState", unit)
+		return out == "inactive\n" || out == "failed\n", errors.Join(err, errors.New(out))
+	}))
+}
+
 // What would end all updates of a box is put right without anybody's help, once a
 // promote waits for it.
 func TestHealIsCalled(t *testing.T) {
@@ -125,7 +142,7 @@ func TestHealEveryFolder(t *testing.T) {
 				if whose(path) == want {
 					t.Fatal("nothing is wrong")
 				}
-				must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
+				f.runsAnew(t, "sluice-heal.service")
 				if got := whose(path); got != want {
 					t.Errorf("it is %s, not %s", got, want)
 				}
@@ -148,7 +165,7 @@ func TestLogsAreForFetch(t *testing.T) {
 	if !reads(layout.UserVerify) {
 		t.Fatal("nothing is wrong")
 	}
-	must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
+	f.runsAnew(t, "sluice-heal.service")
 	if reads(layout.UserVerify) || !reads(layout.UserFetch) {
 		t.Errorf("verify reads it: %t, fetch: %t", reads(layout.UserVerify), reads(layout.UserFetch))
 	}

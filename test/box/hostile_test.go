@@ -73,7 +73,11 @@ func TestLeftoversOfAHostileUser(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			version := strconv.Itoa(i + 1)
 			script := strings.NewReplacer("IN", in, "OUT", out, "NEXT", version).Replace(c.script)
-			must[string](t)(f.Exec(ctx, "runuser", "-u", c.user, "--", "sh", "-c", script))
+			// fetch and verify may still tidy up after the last promote, between two commands of the script.
+			must[struct{}](t)(struct{}{}, Until(ctx, "it to be in place", RollTime, func() (bool, error) {
+				_, err := f.Exec(ctx, "runuser", "-u", c.user, "--", "sh", "-c", script)
+				return err == nil, err
+			}))
 			p := must[contract.Pointer](t)(f.Promote(ctx, must[string](t)(f.Bundle(ctx, "v"+version,
 				sleeper("edge", version, "100ms")))))
 			r, err := f.Ended(ctx, p, outcome.Applied)

@@ -401,17 +401,14 @@ func TestTimeoutAndKilledRecovery(t *testing.T) {
 		0o644))
 	must[string](t)(f.Exec(ctx, "systemctl", "daemon-reload"))
 	must[string](t)(f.Exec(ctx, "systemctl", "kill", "-s", "KILL", "sluice-apply@edge.service"))
-	must[struct{}](t)(struct{}{}, Until(ctx, "recovery to be killed", RollTime, func() (bool, error) {
+	killed := false // as often as it takes: heal may start it again between two looks
+	must[struct{}](t)(struct{}{}, Until(ctx, "recovery to be killed, and to have failed", RollTime, func() (bool, error) {
 		out, err := f.Exec(ctx, "systemctl", "show", "-P", "ActiveState", "sluice-recover@edge.service")
-		if err == nil && strings.TrimSpace(out) == "activating" {
+		if strings.TrimSpace(out) == "activating" {
 			_, err = f.Exec(ctx, "systemctl", "kill", "-s", "KILL", "sluice-recover@edge.service")
-			return err == nil, err
+			killed = killed || err == nil
 		}
-		return false, err
-	}))
-	must[struct{}](t)(struct{}{}, Until(ctx, "recovery to have failed", RollTime, func() (bool, error) {
-		out, err := f.Exec(ctx, "systemctl", "show", "-P", "ActiveState", "sluice-recover@edge.service")
-		return strings.TrimSpace(out) == "failed", err
+		return killed && strings.TrimSpace(out) == "failed", err
 	}))
 	if !f.State("edge").Open() {
 		t.Error("the journal is gone, and nobody has recovered")

@@ -29,6 +29,8 @@ func TestBadVersions(t *testing.T) {
 			m["units/edge.service"] = strings.Replace(m["units/edge.service"], from, to, 1)
 		}
 	}
+	// Of a unit that has come to its start limit before the gate looks, the reason does not name the job.
+	unlimited := unit("[Unit]", "[Unit]\nStartLimitIntervalSec=0")
 	gate := func(gate string) func(map[string]string) {
 		return func(m map[string]string) { m["manifest.json"] = strings.Replace(m["manifest.json"], Quick, gate, 1) }
 	}
@@ -39,12 +41,13 @@ func TestBadVersions(t *testing.T) {
 		says   string
 	}{
 		"exits-78": {"exits 78", nil, reason.Gate, "exited 78"},
-		"exits-0":  {"exits 0", nil, reason.Gate, "its start job ended as"},
+		"exits-0":  {"exits 0", unlimited, reason.Gate, "its start job ended as"},
 		"deaf":     {"deaf", gate(`"pass_within": "2s"`), reason.Gate, "not within 2s"},
 		"dies":     {"dies", gate(`"pass_within": "5m", "soak": "5m"`), reason.Soak, "out of cheese"},
 		"no-interpreter": {"", func(m map[string]string) {
 			m["bin/none"] = "#!/does/not/exist\n"
 			unit("/current/bin/edge", "/current/bin/none")(m)
+			unlimited(m)
 		}, reason.Gate, "its start job ended as"},
 		"no-user": {"", unit("User=edge", "User=nobody-of-that-name"), reason.Gate, "exit status 217"},
 		"bad-folders": {"", func(m map[string]string) {
@@ -74,9 +77,16 @@ func TestTwoJudges(t *testing.T) {
 		files := must[map[string]string](t)(Edge(version, fault, gate))
 		files["units/edge.service"] = strings.Replace(files["units/edge.service"], "RestartSec=1",
 			"RestartSec=1\nTimeoutStopSec=3", 1)
-		// However slowly a busy machine restarts it, it comes to its limit.
+		interval := "1h"      // however slowly a busy machine restarts it, it comes to its limit
+		if fault == "forks" { // at its limit, the reason would not name the job
+			interval = "0"
+		}
 		files["units/edge.service"] = strings.Replace(files["units/edge.service"], "[Unit]",
-			"[Unit]\nStartLimitIntervalSec=1h", 1)
+			"[Unit]\nStartLimitIntervalSec="+interval, 1)
+		if version == "slow" { // its time is up at the first look: a probe that is answered late would be the reason
+			files["manifest.json"] = strings.Replace(files["manifest.json"],
+				`, "probes": [{"http": "http://127.0.0.1:8080/", "status": 200}]`, "", 1)
+		}
 		return f.pack(t, "edge-"+version, files)
 	}
 	const brief = `"pass_within": "2s", "soak": "1s"`
@@ -172,9 +182,7 @@ func TestHealArmsAgain(t *testing.T) {
 	if _, err := f.Exec(ctx, "systemctl", "stop", "sluice-verify@edge.path", "sluice-apply@edge.path"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.Exec(ctx, "systemctl", "start", "sluice-heal.service"); err != nil {
-		t.Fatal(err)
-	}
+	f.runsAnew(t, "sluice-heal.service")
 	must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx,
 		must[string](t)(f.Bundle(ctx, "edge", sleeper("edge", "1", "1s"))))), outcome.Applied))
 }

@@ -34,15 +34,12 @@ func (f *Fleet) tree(t *testing.T) string {
 	var s strings.Builder
 	for _, dir := range []string{"/etc", "/opt", "/data", "/usr/local/bin"} {
 		err := filepath.WalkDir(filepath.Join(f.Root, dir), func(path string, e fs.DirEntry, err error) error {
-			if errors.Is(err, fs.ErrNotExist) {
-				return nil
-			}
 			if err != nil {
-				return err
+				return unlessGone(err)
 			}
 			info, err := e.Info()
 			if err != nil {
-				return err
+				return unlessGone(err)
 			}
 			name := strings.TrimPrefix(path, f.Root)
 			line := fmt.Sprintf("%s %s", name, info.Mode())
@@ -56,7 +53,7 @@ func (f *Fleet) tree(t *testing.T) string {
 			} else if info.Mode().IsRegular() && !untouched {
 				data, err := os.ReadFile(path)
 				if err != nil {
-					return err
+					return unlessGone(err)
 				}
 				line += fmt.Sprintf(" %x", sha256.Sum256(data))
 			}
@@ -69,6 +66,25 @@ func (f *Fleet) tree(t *testing.T) string {
 		must[struct{}](t)(struct{}{}, err)
 	}
 	return s.String()
+}
+
+// unlessGone is nil for a file that a program of the box has removed since its folder was read.
+func unlessGone(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// isAsBefore waits until the box has the tree that it had. heal renames a folder before it empties it.
+func (f *Fleet) isAsBefore(t *testing.T, before string) {
+	t.Helper()
+	if err := Until(t.Context(), "the box to be what it was", RollTime, func() (bool, error) {
+		diff := differences(before, f.tree(t))
+		return diff == "", errors.New(diff)
+	}); err != nil {
+		t.Error(err)
+	}
 }
 
 // guest is a component with a bit of everything, whose service does not stop while /srv/busy is there.
@@ -185,9 +201,7 @@ func TestComeAndGoBehindADoor(t *testing.T) {
 				}
 				return b.State("edge").Removed() && !b.State("edge").Open(), nil
 			}))
-			if diff := differences(b.before, b.tree(t)); diff != "" {
-				t.Errorf("the box is not what it was:\n%s", diff)
-			}
+			b.isAsBefore(t, b.before)
 		})
 	}
 
@@ -212,7 +226,8 @@ func TestComeAndGoBehindADoor(t *testing.T) {
 	}
 	files := guest("2")
 	files["units/edge.service"] = strings.Replace(files["units/edge.service"], "/bin/sleep infinity", "/bin/false", 1)
-	files["manifest.json"] = strings.Replace(files["manifest.json"], `"5m"`, `"1s"`, 1)
+	// It ends within its soak, however late it has the processor.
+	files["manifest.json"] = strings.NewReplacer(`"5m"`, `"1s"`, `"100ms"`, `"5m"`).Replace(files["manifest.json"])
 	bad := o.update("-file", o.bundle("bad", files))
 	for _, phase := range failing {
 		t.Run(string(phase), func(t *testing.T) {
@@ -259,9 +274,7 @@ func TestComponentsAndBoxesLeave(t *testing.T) {
 				must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
 			}
 			f.removed(t)
-			if diff := differences(before, f.tree(t)); diff != "" {
-				t.Errorf("the box is not what it was:\n%s", diff)
-			}
+			f.isAsBefore(t, before)
 			out, err := f.Sluice(ctx, "box")
 			if !strings.Contains(out, "kept: its data, in /var/lib/guest, /srv/guest") {
 				t.Errorf("the box does not say where the data is: %s, %v", out, err)
