@@ -15,7 +15,6 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
-	"sluice/internal/record"
 	"sluice/internal/store"
 	"sluice/test/released"
 	"sluice/test/sample"
@@ -190,13 +189,7 @@ func (s *proxiedSite) goBackToRelease() {
 	bundles := must[[]string](t)(filepath.Glob(released.SecondFormat.Tree(t).Bin("sluice_*.tar.zst")))
 	pointer := s.promote(bundles[0])
 	must[contract.Result](t)(s.machine.Ended(ctx, pointer, outcome.Applied))
-	state := s.machine.State(layout.Pipeline)
-	trial := record.Optional[contract.Trial](state, layout.Trial)
-	if trial == nil {
-		t.Fatal("it is not on trial")
-	}
-	trial.UptimeS = 3601
-	must[bool](t)(true, os.WriteFile(state.Path(layout.Trial), contract.EncodeRecord(*trial), 0o644))
-	must[string](t)(s.machine.Exec(ctx, "systemctl", "start", "sluice-trial.service"))
+	s.machine.ageTrial(t)
+	must[bool](t)(true, s.machine.healTrial(t, "sluice-trial.service"))
 	must[contract.Result](t)(s.machine.Ended(ctx, pointer, outcome.RolledBack))
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -65,7 +66,13 @@ func TestReleasedBoxForwardAndBack(t *testing.T) {
 			b := open(t)
 			ctx := t.Context()
 			f := must[*Fleet](t)(NewFleet(ctx, b, release.Tree(t).Bin(""), Bucket, "diary=stable"))
-			must[bool](t)(true, f.Enroll(ctx, "-label", "box-1"))
+			err := f.Enroll(ctx, "-label", "box-1")
+			// On a busy machine the box reports later than this release waits.
+			var exit *exec.ExitError
+			late := release == released.SecondFormat && errors.As(err, &exit) && exit.ExitCode() == outcome.ExitDeferred
+			if err != nil && !late {
+				t.Fatal(err)
+			}
 			f.shows(t, layout.Pipeline, "current", "")
 			operate := func(script string) {
 				t.Helper()

@@ -77,8 +77,10 @@ func TestSecrets(t *testing.T) {
 		operate(text, Operator+"/sluice", "set", "vault.PW", "-secret", "-store", f.Store, "-key", key, "-yes")
 	}
 	p := must[contract.Pointer](t)(f.Promote(ctx, must[string](t)(f.Bundle(ctx, "vault", map[string]string{
-		"units/vault.service": "[Service]\nType=exec\nLoadCredential=PW:/opt/sluice/vault/secrets/PW\n" +
-			"ExecStart=/bin/sh -c 'grep -q ^good %d/PW || exit 78; exec sleep infinity'\n" +
+		// It is up only once it has read the secret: a slow one would outlast the soak with a wrong one.
+		"units/vault.service": "[Service]\nType=notify\nNotifyAccess=all\n" +
+			"LoadCredential=PW:/opt/sluice/vault/secrets/PW\n" +
+			"ExecStart=/bin/sh -c 'grep -q ^good %d/PW || exit 78; systemd-notify --ready; exec sleep infinity'\n" +
 			"[Install]\nWantedBy=multi-user.target\n",
 		"manifest.json": `{"component": "vault", "version": "1", "values": {"PW": {"secret": true}},
   "units": {"enable": ["vault.service"], "restart": [{"unit": "vault.service"}]}, "gate": {` + Quick + `}}`,

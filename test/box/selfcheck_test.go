@@ -76,7 +76,7 @@ func TestPipelineReportsItself(t *testing.T) {
 	// A backoff takes 10 seconds. Without a process there is none: each time that the path unit is started again, by heal
 	// or by a repair, the service runs into its start limit.
 	for unit, perMinute := range map[string]float64{"sluice-verify@a": 6, "sluice-apply@b": 60} {
-		starts := strings.Count(shell("journalctl -q -o cat -u "+unit), "Failed with result")
+		starts := strings.Count(shell("journalctl --sync; journalctl -q -o cat -u "+unit), "Failed with result")
 		t.Logf("%s: %d starts in %s", unit, starts, time.Since(began))
 		if starts == 0 || float64(starts) > perMinute*(time.Since(began).Minutes()+1) {
 			t.Errorf("%s has failed %d times in %s", unit, starts, time.Since(began))

@@ -2,6 +2,8 @@ package box
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -12,6 +14,7 @@ import (
 	"testing"
 
 	"sluice/internal/contract"
+	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
@@ -61,6 +64,34 @@ func (f *Fleet) promotePipeline(t *testing.T, version string, spoil func(map[str
 func (f *Fleet) there(p layout.Place, c contract.Component) bool {
 	_, err := os.Lstat(f.State(c).Path(p))
 	return err == nil
+}
+
+// ageTrial makes the trial of the pipeline more than an hour old. It holds the lock, as stage and heal do when they
+// write the record back.
+func (f *Fleet) ageTrial(t *testing.T) {
+	t.Helper()
+	state := f.State(layout.Pipeline)
+	ctx, cancel := context.WithTimeout(t.Context(), RollTime)
+	defer cancel()
+	lock := must[*durable.Lock](t)(durable.Acquire(ctx, state.Path(layout.Lock)))
+	defer lock.Release()
+	trial, ok, err := record.Load[contract.Trial](state, layout.Trial)
+	if !ok {
+		t.Fatalf("it is not on trial: %v", err)
+	}
+	trial.UptimeS = 3601
+	must[bool](t)(true, (&durable.Disk{}).WriteFile(state.Path(layout.Trial), contract.EncodeRecord(trial), 0o644))
+}
+
+// healTrial starts a unit of heal until the way back from the trial has begun, and returns how the last run has ended.
+// A start may only join a run that has looked already, and a run leaves alone a component whose lock is taken.
+func (f *Fleet) healTrial(t *testing.T, unit string) (err error) {
+	t.Helper()
+	must[bool](t)(true, Until(t.Context(), unit+" to end the trial", RollTime, func() (bool, error) {
+		_, err = f.Exec(t.Context(), "systemctl", "start", unit)
+		return f.State(layout.Pipeline).Open() || !f.there(layout.Trial, layout.Pipeline), err
+	}))
+	return err
 }
 
 // onePipeline judges that links, record, programs and units of the pipeline are
@@ -129,11 +160,12 @@ func TestPipelineUpdatesItself(t *testing.T) {
 		"sluice-fetch.service")); strings.TrimSpace(out) == "0" {
 		t.Error("fetch does not run")
 	}
-	// Heal, with no trial, stops who watches one.
-	must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
-	if out, err := f.Exec(ctx, "systemctl", "is-active", "sluice-trial.timer"); err == nil {
-		t.Errorf("sluice-trial.timer is %s", out)
-	}
+	// Heal, with no trial, stops who watches one. A start may join a run that has seen the trial, or find the lock taken.
+	must[bool](t)(true, Until(ctx, "heal to stop sluice-trial.timer", RollTime, func() (bool, error) {
+		must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
+		out, err := f.Exec(ctx, "systemctl", "is-active", "sluice-trial.timer")
+		return err != nil, errors.New(out)
+	}))
 }
 
 // A release whose stage, apply or recover exits with an error, hangs, or dies
@@ -186,10 +218,8 @@ func TestTrialIsPutBack(t *testing.T) {
 	if out, err := f.Sluice(ctx, "box", "-json"); !strings.Contains(out, `"trial": {`) {
 		t.Errorf("`sluice box` says nothing of the trial: %s, %v", out, err)
 	}
-	// It is at it for an hour.
-	trial.UptimeS = 3601
-	must[struct{}](t)(struct{}{}, os.WriteFile(state.Path(layout.Trial), contract.EncodeRecord(trial), fs.FileMode(0o644)))
-	must[string](t)(f.Exec(ctx, "systemctl", "start", "sluice-heal.service"))
+	f.ageTrial(t)
+	must[bool](t)(true, f.healTrial(t, "sluice-heal.service"))
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
 	if r.Reason.Code() != reason.Gate || !strings.Contains(string(r.Reason), "did not bring a request to its end") {
 		t.Errorf("the reason is %s", r.Reason)
@@ -233,17 +263,14 @@ func TestBrokenUnitsOfAPipeline(t *testing.T) {
 						return false, fmt.Errorf("there is no trial")
 					}
 					out, err := f.Exec(ctx, "systemctl", "is-failed", "sluice-apply@sluice.service")
-					return trial.Proved && strings.TrimSpace(out) == "failed", err
+					// Heal, which comes by its timers, has the manager forget the failure.
+					log, _ := f.Exec(ctx, "journalctl", "-q", "-o", "cat")
+					failed := strings.TrimSpace(out) == "failed" || strings.Contains(log, version+" is on trial, and can't do")
+					return trial.Proved && failed, err
 				}))
 			}
-			trial, ok, err := record.Load[contract.Trial](state, layout.Trial)
-			if !ok {
-				t.Fatalf("it is not on trial: %v", err)
-			}
-			trial.UptimeS = 3601
-			must[struct{}](t)(struct{}{}, os.WriteFile(state.Path(layout.Trial), contract.EncodeRecord(trial),
-				fs.FileMode(0o644)))
-			_, _ = f.Exec(ctx, "systemctl", "start", "sluice-heal.service")
+			f.ageTrial(t)
+			_ = f.healTrial(t, "sluice-heal.service")
 			must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
 			_, _ = f.Exec(ctx, "systemctl", "start", "sluice-heal.service") // and once more, for what is left
 			f.onePipeline(t, builtVersion(t), version)

@@ -30,6 +30,8 @@ func TestServicesInThreeLanguages(t *testing.T) {
 				}
 				files[name] = strings.ReplaceAll(string(data), "1.0\"", "1.0-"+language+"\"") // each version is another one
 			}
+			// A busy machine may take longer than the default to start an interpreter.
+			files["manifest.json"] = strings.Replace(files["manifest.json"], `"soak": "1s"`, Quick, 1)
 			if language == "go" { // its version is no text between quotes any more
 				files["manifest.json"] = strings.Replace(files["manifest.json"], `"version_command"`,
 					`"version_text": "1.0", "version_command"`, 1)

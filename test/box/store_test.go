@@ -34,8 +34,10 @@ func TestOwnerSeesWhatIsWrongWithTheStore(t *testing.T) {
 	for _, c := range []struct{ name, does, undoes, says string }{
 		{"missing", "mv /srv/bucket /srv/moved", "mv /srv/moved /srv/bucket", "no such file"},
 		{"not readable for fetch", "chmod 0700 /srv/bucket", "chmod 0755 /srv/bucket", "permission denied"},
-		{"where fetch sees nothing", "cp -r /srv/bucket /var/tmp/bucket && sed -i s,/srv/bucket,/var/tmp/bucket, " + conf +
-			restart, "sed -i s,/var/tmp/bucket,/srv/bucket, " + conf + restart, "no such file"},
+		// cp fails if fetch renames a heartbeat meanwhile.
+		{"where fetch sees nothing", "systemctl stop sluice-fetch && cp -r /srv/bucket /var/tmp/bucket && " +
+			"sed -i s,/srv/bucket,/var/tmp/bucket, " + conf + restart,
+			"sed -i s,/var/tmp/bucket,/srv/bucket, " + conf + restart, "no such file"},
 		{"another folder", "mkdir /srv/empty && sed -i s,/srv/bucket,/srv/empty, " + conf + restart,
 			"sed -i s,/srv/empty,/srv/bucket, " + conf + restart, "holds no deployment"},
 		{"a typo", "sed -i s/SLUICE_STORE/SLUICE_STROE/ " + conf, "sed -i s/SLUICE_STROE/SLUICE_STORE/ " + conf,

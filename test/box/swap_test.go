@@ -96,8 +96,9 @@ func TestHostileUsers(t *testing.T) {
 	must[string](t)(f.Exec(ctx, "systemctl", "mask", "--runtime", "--now", "sluice-stage@edge.path"))
 	two := must[contract.Pointer](t)(f.Promote(ctx, bundle("2")))
 	must[struct{}](t)(struct{}{}, Until(ctx, "a verified tree", RollTime, func() (bool, error) {
-		_, err := os.Stat(filepath.Join(f.Root, root.Path(layout.Requested, "edge")))
-		return err == nil, err
+		// verify raises its marker once before it unpacks, too.
+		_, err := os.Stat(filepath.Join(f.Root, root.Tree("edge", "2")))
+		return err == nil && f.there(layout.Requested, "edge") && !f.there(layout.Verifying, "edge"), err
 	}))
 
 	swaps, leastRuns := 15_000, 15

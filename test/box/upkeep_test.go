@@ -116,12 +116,17 @@ var losses = []loss{
 	{"a folder is removed", "rm -r /run/web", true, "current", "test -d /run/web"},
 	{"a file of the set is changed", "sed -i s/infinity/1000000/ /opt/sluice/web/sets/1/bin/web", false, "current",
 		"grep -q infinity /opt/sluice/web/sets/1/bin/web && grep -q 1000000 /opt/sluice/web/edited/bin/web"},
-	{"a changed file of the set is read", "sed -i s/infinity/1000000/ /opt/sluice/web/sets/1/bin/web && " +
-		"systemctl restart web.service", true, "changed", "grep -q infinity /opt/sluice/web/sets/1/bin/web"},
+	// Upkeep is paused, or the file may be put back before the service has read it.
+	{"a changed file of the set is read", "systemctl kill -s STOP sluice-upkeep.service && " +
+		"sed -i s/infinity/1000000/ /opt/sluice/web/sets/1/bin/web && systemctl restart web.service && " +
+		"systemctl kill -s CONT sluice-upkeep.service", true, "changed",
+		"grep -q infinity /opt/sluice/web/sets/1/bin/web"},
 	{"an edited unit is read", "sed -i 's/^User=.*/&\\nEnvironment=A=b/' /etc/systemd/system/web.service && " +
 		"systemctl daemon-reload && systemctl restart web.service", true, "changed", ""},
+	// The unmount is lazy: the service may be starting, with its script open.
 	{"/opt is read-only for a while", "mount --bind /opt /opt && mount -o remount,ro,bind /opt && " +
-		"systemctl kill -s KILL web.service && sleep 2 && umount /opt", true, "current", "systemctl is-active web.service"},
+		"systemctl kill -s KILL web.service && sleep 2 && umount -l /opt", true, "current",
+		"systemctl is-active web.service"},
 }
 
 func (f *Fleet) loses(t *testing.T, c loss) {

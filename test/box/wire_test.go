@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -23,6 +24,9 @@ type wiring struct {
 
 // doorAddress is that of the second machine.
 const doorAddress = "10.77.0.2"
+
+// netnsFolder keeps one test from removing the empty /etc/netns while another one makes its folder there.
+var netnsFolder sync.Mutex
 
 // wire makes machines from their cables, each as two names with a blank between them.
 func wire(t *testing.T, cables ...string) *wiring {
@@ -54,10 +58,16 @@ func wire(t *testing.T, cables ...string) *wiring {
 		}
 	}
 	// ip-netns(8) shows each machine its own file.
+	netnsFolder.Lock()
+	defer netnsFolder.Unlock()
 	for name := range w.addresses {
 		dir := filepath.Join("/etc/netns", w.space(name))
 		must[struct{}](t)(struct{}{}, os.MkdirAll(dir, 0o755))
-		t.Cleanup(func() { _, _ = os.RemoveAll(dir), os.Remove("/etc/netns") })
+		t.Cleanup(func() {
+			netnsFolder.Lock()
+			defer netnsFolder.Unlock()
+			_, _ = os.RemoveAll(dir), os.Remove("/etc/netns")
+		})
 		must[struct{}](t)(struct{}{}, os.WriteFile(filepath.Join(dir, "hosts"), []byte(w.hosts()), 0o644))
 	}
 	return w

@@ -37,7 +37,9 @@ func TestLastWords(t *testing.T) {
 		{"dies at once", "Type=notify\nExecStart=/bin/echo no flux", false, false, "last lines of edge.service: no flux"},
 		{"dies at once, journald is busy", "Type=notify\nExecStart=/bin/echo no flux", true, false,
 			"last lines of edge.service: no flux"},
-		{"is restarted for ever", "Type=exec\nExecStart=/bin/sh -c 'echo no cheese; exit 1'\nRestart=always\nRestartSec=30s",
+		// Its start ends only when it has spoken, which may take longer than the gate waits.
+		{"is restarted for ever", "Type=notify\nNotifyAccess=all\nRestart=always\nRestartSec=30s\n" +
+			"ExecStart=/bin/sh -c 'echo no cheese; systemd-notify --ready 2>/dev/null; exit 1'",
 			false, false, "last lines of edge.service: no cheese"},
 		{"says nothing", "Type=notify\nExecStart=/bin/true", false, false, "it logged nothing"},
 		{"journald does not answer", "Type=notify\nExecStart=/bin/echo no flux", true, true, "its log can't be read"},
