@@ -12,6 +12,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"sluice/test/suite"
 )
 
 // Owner is the user who may do everything on a Server.
@@ -46,10 +48,7 @@ func Serve(t testing.TB, dir string, users ...string) Server {
 	}
 	iam := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(iam, "users.json"), encode(t, map[string]any{"accessAccounts": accounts}), 0o600))
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	address := listener.Addr().String()
-	listener.Close()
+	address := suite.Address(t)
 	server := exec.Command(program, "--access", Owner, "--secret", Secret(Owner), "--iam-dir", iam, "--port", address,
 		"--quiet", "posix", dir)
 	must(t, server.Start())

@@ -12,6 +12,7 @@ import (
 
 	"sluice/test/debian"
 	"sluice/test/released"
+	"sluice/test/suite"
 )
 
 // Behind nginx with its default timeouts, an idle box has no failed poll, if box or door is today's.
@@ -53,7 +54,7 @@ func TestIdleBoxBehindNginx(t *testing.T) {
 func (w *world) behindNginx(door server, root, libraries string) (server, string) {
 	w.t.Helper()
 	front, dir := door, filepath.Dir(door.caFile)
-	address := w.freeAddress()
+	address := suite.Address(w.t)
 	front.url = "https://" + address
 	block := regexp.MustCompile(`(?s)\n    server \{.*?\n    \}\n`).FindString(w.read("../../docs/door.md"))
 	block = strings.NewReplacer("listen 443", "listen "+address, "https://127.0.0.1:8443", door.url,

@@ -97,7 +97,8 @@ func (w *world) pack() string {
 		}
 	}
 	r.manifest["values"] = r.values
-	r.manifest["gate"] = object{"soak": "1ms", "probes": []object{r.probe}}
+	// On a busy machine the probe may run out of time, and has to be asked again.
+	r.manifest["gate"] = object{"pass_within": "2m", "soak": "1ms", "probes": []object{r.probe}}
 	r.files["units/notes.service"] = strings.Join(append(r.service, "[Install]", "WantedBy=multi-user.target\n"), "\n")
 
 	dir := filepath.Join(workFolder, fmt.Sprint("notes-", w.version))

@@ -21,7 +21,7 @@ type server struct {
 // serve starts a server, which ends with the test.
 func (w *world) serve(home, program string, args ...string) server {
 	w.t.Helper()
-	address := w.freeAddress()
+	address := suite.Address(w.t)
 	dir, err := os.MkdirTemp(w.path(workFolder), "tls-")
 	w.must(err)
 	authority := suite.NewAuthority(w.t)
@@ -32,14 +32,6 @@ func (w *world) serve(home, program string, args ...string) server {
 	args = append(args, "-listen", address, "-health", "", "-cert", cert, "-tls-key", key)
 	w.startServer(w.prepare(home, program, args...), address)
 	return s
-}
-
-func (w *world) freeAddress() string {
-	w.t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	w.must(err)
-	defer listener.Close()
-	return listener.Addr().String()
 }
 
 // start starts a program that runs as long as the test. The channel is closed when it has ended.

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"sluice/internal/contract"
@@ -131,6 +132,9 @@ func (w *world) read(path string) string {
 func (w *world) write(name, text string, mode fs.FileMode) {
 	w.t.Helper()
 	w.must(os.MkdirAll(filepath.Dir(w.path(name)), 0o755))
+	// A child that another test forks meanwhile would hold the file open for writing, and then nobody can execute it.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	w.must(os.WriteFile(w.path(name), []byte(text), mode))
 }
 

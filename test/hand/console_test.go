@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -31,10 +32,7 @@ type desk struct {
 
 func openDesk(w *world) *desk {
 	w.t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	w.must(err)
-	address := l.Addr().String()
-	w.must(l.Close())
+	address := suite.Address(w.t)
 	authority := suite.NewAuthority(w.t)
 	cert, key := authority.Write(w.dir, "console", authority.Pair("127.0.0.1"))
 	d := &desk{w: w, t: w.t, url: "https://" + address, ca: filepath.Join(w.dir, "console-ca.crt"), args: []string{
@@ -275,8 +273,9 @@ func TestConsoleIsKilled(t *testing.T) {
 		w.row(c.name, func(t *testing.T) {
 			version := fmt.Sprint(i + 1)
 			v.release(version, contract.Here())
-			killed, once := make(chan struct{}), sync.Once{}
-			dies := func() { once.Do(func() { d.kill(); close(killed) }) }
+			var struck atomic.Bool
+			killed := make(chan struct{})
+			dies := sync.OnceFunc(func() { struck.Store(true); d.kill(); close(killed) })
 			v.mu.Lock()
 			v.told = func(path string) {
 				if c.at(path) {
@@ -302,7 +301,10 @@ func TestConsoleIsKilled(t *testing.T) {
 			select {
 			case <-killed:
 			case <-ended:
-				t.Fatalf("it was not killed: exit status %d: %s", status, out)
+				if !struck.Load() {
+					t.Fatalf("it was not killed: exit status %d: %s", status, out)
+				}
+				<-killed // the command ends at once if the console had not answered its order yet
 			}
 			m.answers(nil)
 			v.mu.Lock()

@@ -43,10 +43,7 @@ type gate struct {
 
 func openGate(w *world) *gate {
 	w.t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	w.must(err)
-	g := &gate{w: w, authority: suite.NewAuthority(w.t), address: l.Addr().String()}
-	w.must(l.Close())
+	g := &gate{w: w, authority: suite.NewAuthority(w.t), address: suite.Address(w.t)}
 	cert, key := g.authority.Write(w.dir, "door", g.authority.Pair("127.0.0.1"))
 	g.args = []string{"-store", w.store.String(), "-listen", g.address, "-cert", cert, "-tls-key", key, "-health", "",
 		"-grace", "1s"}

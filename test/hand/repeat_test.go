@@ -3,6 +3,7 @@ package hand
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -69,7 +70,16 @@ func TestRepeatedCommandsFollow(t *testing.T) {
 
 	w.ends("set edge=canary -yes -now", 0, "")
 	w.reportEdge("1", canary, outcome.Deferred)
-	w.ends("set edge=canary -yes -now -wait -timeout 1s", outcome.ExitDeferred, "did not finish")
+	for limit := time.Second; ; limit *= 2 {
+		status, out := run(t, "sluice", "set", "edge=canary", "-yes", "-now", "-wait", "-timeout", limit.String())
+		if strings.Contains(out, "could not read the state of the boxes in time") && limit < time.Minute {
+			continue // the first look counts towards the timeout, and a busy machine needs longer for it
+		}
+		if status != outcome.ExitDeferred || !strings.Contains(out, "did not finish") {
+			t.Errorf("a box that defers: exit status %d: %s", status, out)
+		}
+		break
+	}
 
 	w.ends("update edge -from canary -yes", 0, "")
 	stable, err := w.op.Look(t.Context(), contract.Target{Component: "edge", Channel: "stable"})

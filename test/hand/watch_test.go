@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -102,12 +103,23 @@ func TestPoorStores(t *testing.T) {
 		},
 		"a link that breaks every 512 KiB": func(t *testing.T, w *world, m *mallory) {
 			file := w.heavy("2")
-			m.answers(on(object, piece(w, 512<<10, 0)))
+			breaks, told := piece(w, 512<<10, 0), make(chan struct{})
+			var tries atomic.Int64
+			m.answers(on(object, func(out http.ResponseWriter, r *http.Request) {
+				if tries.Add(1) >= 8 { // the last pieces wait: the cause is only told until the download ends
+					select {
+					case <-told:
+					case <-r.Context().Done():
+					}
+				}
+				breaks(out, r)
+			}))
 			w.promote(file)
 			w.await("the cause to be told", func() bool {
 				status, out := run(t, "sluice", "status", "-store", w.store.String())
 				return status == 0 && strings.Contains(out, "store: downloading")
 			})
+			close(told)
 			w.await("the download", func() bool { return w.fetched("edge", "2") })
 		},
 		"a replica that lags": func(t *testing.T, w *world, m *mallory) {
