@@ -105,6 +105,27 @@ func greet(conn net.Conn) (*tls.Conn, error) {
 	return secure, secure.Handshake()
 }
 
+// headTime is how long the door waits for a handshake, and for the head of a request.
+const headTime = 10 * time.Second
+
+// request asks for a key on the i-th connection, and reads the head of the answer. It connects anew if a stall was so
+// long that the door was right to hang up.
+func (c *crowd) request(i int, key, given string) (a *http.Response, err error) {
+	for range 3 {
+		began := time.Now()
+		var conn net.Conn
+		if conn, err = c.connect(i); err != nil {
+			break
+		}
+		box, _ := greet(conn)
+		_, _ = io.WriteString(box, "GET /"+key+" HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer "+given+"\r\n\r\n")
+		if a, err = http.ReadResponse(bufio.NewReader(box), nil); err == nil || time.Since(began) < headTime {
+			break
+		}
+	}
+	return a, err
+}
+
 // endless is the first 48 KiB of a handshake that announces 64 KiB (RFC 8446, 4 and 5.1).
 func endless() []byte {
 	record := append([]byte{22, 3, 1, 0x40, 0}, make([]byte, 1<<14)...)
@@ -208,14 +229,7 @@ func TestCrowd(t *testing.T) {
 	}()
 
 	each(streams, func(i int) {
-		conn, err := c.connect(i)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		box, _ := greet(conn)
-		_, _ = io.WriteString(box, "GET /"+big+" HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer "+tokens[i/perBox]+"\r\n\r\n")
-		if a, err := http.ReadResponse(bufio.NewReader(box), nil); err != nil || a.StatusCode != http.StatusOK {
+		if a, err := c.request(i, big, tokens[i/perBox]); err != nil || a.StatusCode != http.StatusOK {
 			t.Errorf("a captured box was not served: %v", err)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/probe"
 )
 
 func TestProbes(t *testing.T) {
@@ -56,7 +57,7 @@ func TestProbes(t *testing.T) {
 		"not HTTP":       {contract.Probe{HTTP: "http://" + liar.Addr().String()}, "no status line"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := ask(context.Background(), c.probe)
+			err := probe.Ask(context.Background(), c.probe, time.Minute) // a stall outlasts the second of a roll
 			if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
 				t.Error(err)
 			}

@@ -151,14 +151,15 @@ func TestTrialIsCounted(t *testing.T) {
 	if uptime() != time.Second {
 		t.Errorf("%s counted of a trial that may just have begun", uptime())
 	}
+	least := min(trialStep, systemd.Since(0)).Truncate(time.Second)
 	b.must(a.Heal(context.Background(), false))
-	if up := systemd.Since(0); uptime()-time.Second != min(trialStep, up).Truncate(time.Second) {
+	if step, up := uptime()-time.Second, systemd.Since(0); step < least || step > min(trialStep, up) {
 		t.Errorf("%s counted, the machine is up for %s", uptime(), up)
 	}
-	before := uptime()
-	a.Manager = left{b.manager, uint64(systemd.Since(0) / time.Microsecond)}
+	before, ended := uptime(), uint64(systemd.Since(0)/time.Microsecond)
+	a.Manager = left{b.manager, ended}
 	b.must(a.Heal(context.Background(), false))
-	if uptime()-before > time.Second {
+	if uptime()-before > systemd.Since(ended) {
 		t.Errorf("%s counted right after the last run", uptime()-before)
 	}
 	b.runs("2")

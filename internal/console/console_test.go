@@ -236,7 +236,11 @@ func TestWhoMayWhat(t *testing.T) {
 					if status == http.StatusUnauthorized || status == http.StatusForbidden && path != "/" {
 						t.Errorf("%d: %s", status, page)
 					}
-					d.await("its command to end", func() bool { return len(d.console.open()) == 0 })
+					d.await("its command to end, and its guard, which reads the tokens", func() bool {
+						d.console.mu.Lock()
+						defer d.console.mu.Unlock()
+						return len(d.console.taken) == 0
+					})
 					return
 				}
 				want := http.StatusForbidden
@@ -392,9 +396,12 @@ func (c cutting) RoundTrip(r *http.Request) (*http.Response, error) {
 // A command that prints faster than its caller reads waits for him.
 func TestSlowReader(t *testing.T) {
 	const size = 32 * keepOutput // more than the kernel takes in between
-	d := newDesk(t, fmt.Sprintf(`yes sluice | head -c %d`, size))
+	// It begins once its caller reads: his first request is waited for only briefly.
+	d := newDesk(t, fmt.Sprintf(`printf x; until [ -e "${0%%/*}/reads" ]; do sleep .01; done; yes sluice | head -c %d`,
+		size-1))
 	c := d.client(d.token(d.people, "ann", contract.RoleOwner, time.Now().Add(time.Hour)))
 	got, wait := 0, sync.OnceFunc(func() {
+		d.must(os.WriteFile(filepath.Join(d.dir, "reads"), nil, 0o600))
 		d.await("the command to wait", func() bool {
 			jobs := d.console.open()
 			if len(jobs) == 0 { // it has not waited

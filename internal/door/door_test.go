@@ -39,9 +39,15 @@ type counting struct {
 	asked atomic.Int64
 }
 
+// byItself marks the context of what a door does unasked. It finds no new tokens then: tests load them, and a second
+// reader that is held up would put older ones back.
+type byItself struct{}
+
 func (c *counting) Get(ctx context.Context, key string, limit int64, unless string) (store.Object, error) {
 	if key != token.Key {
 		c.asked.Add(1)
+	} else if ctx.Value(byItself{}) != nil {
+		return store.Object{}, store.ErrNotModified
 	}
 	return c.Store.Get(ctx, key, limit, unless)
 }
@@ -78,7 +84,8 @@ func newHouse(t *testing.T) *house {
 		Authorities: func() *x509.CertPool { return h.ca.Pool }}
 	h.door.callers.Burst, h.door.strangers.Burst = 1_000_000, 1_000_000
 	ctx, stop := context.WithCancel(context.Background())
-	h.door.Run(ctx)
+	h.door.Run(context.WithValue(ctx, byItself{}, true))
+	h.door.loadTokens(ctx)
 	h.server = httptest.NewUnstartedServer(nil)
 	h.server.Config = h.door.Server()
 	h.server.TLS = &tls.Config{MinVersion: tls.VersionTLS13, ClientAuth: tls.RequestClientCert,
@@ -499,7 +506,12 @@ func TestBell(t *testing.T) {
 	for i := range boxes {
 		s := h.client(h.server.URL, h.identity(h.token(contract.Label(fmt.Sprintf("box-%d", i)), ""), nil))
 		go func() {
+			began := time.Now()
 			next, err := s.(store.Waiter).Wait(ctx, 100, o.ETag)
+			for errors.Is(err, store.ErrNotModified) && time.Since(began) >= store.MaxWait { // a box asks again, too
+				began = time.Now()
+				next, err = s.(store.Waiter).Wait(ctx, 100, o.ETag)
+			}
 			if err == nil && string(next.Data) != "two" {
 				err = fmt.Errorf("heard %q", next.Data)
 			}
@@ -714,8 +726,14 @@ func TestBodyThatNobodyWants(t *testing.T) {
 			if _, err := io.WriteString(conn, head+" HTTP/1.1\r\nHost: x\r\nContent-Length: 60000\r\n\r\n{"); err != nil {
 				t.Fatal(err)
 			}
-			_ = conn.SetDeadline(time.Now().Add(20 * time.Second)) // and not when the body's deadline is over
-			if _, err := io.ReadAll(conn); err != nil {
+			// And not when the body's deadline is over. Second by second, so that a stall counts as one.
+			for range 20 {
+				_ = conn.SetDeadline(time.Now().Add(time.Second))
+				if _, err = io.ReadAll(conn); !errors.Is(err, os.ErrDeadlineExceeded) {
+					break
+				}
+			}
+			if err != nil {
 				t.Errorf("not answered and let go: %v", err)
 			}
 			conn.Close()

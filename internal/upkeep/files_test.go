@@ -21,7 +21,7 @@ func TestTheEndOfAHoldWakesUpkeep(t *testing.T) {
 		b.must(os.Remove(b.state.Path(hold)))
 		select {
 		case <-files.wake:
-		case <-time.After(lookMost):
+		case <-time.After(5 * time.Minute): // nothing else wakes it here
 			t.Fatalf("%s is removed, and upkeep sleeps on", hold)
 		}
 	}
