@@ -53,9 +53,12 @@ func (a *Applier) Repair(ctx context.Context, force bool) error {
 
 // look is Repair without a rest. It reports whether it has tried to put something back, or has found new trouble.
 func (a *Applier) look(ctx context.Context, force bool) (worked bool, _ error) {
-	wait := time.Duration(0)
-	if force { // a person waits for another look
+	var wait time.Duration
+	switch {
+	case force: // a person waits for another look
 		wait = LockWait
+	case a.Auto: // its marker is taken, and heal asks for it while it still has the lock
+		wait = healWait
 	}
 	locks, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sluice/internal/contract"
+	"sluice/internal/durable"
+	"sluice/internal/layout"
 	"sluice/internal/systemd"
 )
 
@@ -58,4 +60,27 @@ func TestRestIsBounded(t *testing.T) {
 			t.Errorf("after %s it rests for %s, want %s", used, got, want)
 		}
 	}
+}
+
+// Nobody asks for that look again within the hour.
+func TestALookWaitsForHeal(t *testing.T) {
+	b := newBox(t)
+	b.stage("1", map[string]string{"bin/check": "#!/bin/sh\n"}, func(m *contract.Manifest) {
+		m.Gate.Probes = []contract.Probe{{Exec: []string{"bin/check"}, Watch: contract.WatchRestart}}
+	})
+	b.must(b.apply())
+	manager := &hanging{Manager: b.manager}
+	a := b.applier()
+	a.Auto = true
+	a.Manager = manager
+	synctest.Test(t, func(t *testing.T) {
+		lock, err := durable.Acquire(t.Context(), a.State.Path(layout.Lock))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(healWait/2, lock.Release)
+		if err := a.Repair(t.Context(), false); err != nil || manager.ended.IsZero() {
+			t.Errorf("it has not looked: %v", err)
+		}
+	})
 }

@@ -67,6 +67,22 @@ type source struct {
 	as byte
 }
 
+// copyTo copies until nobody has the other end open any more, or until the deadline. Then it still takes what was
+// written before: the deadline may have passed while the console had no processor.
+func (s source) copyTo(w io.Writer) {
+	if _, err := io.Copy(w, s); !errors.Is(err, os.ErrDeadlineExceeded) {
+		return
+	}
+	raw, err := s.SyscallConn()
+	if err != nil {
+		return
+	}
+	waiting := 0
+	_ = raw.Control(func(fd uintptr) { waiting, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) })
+	_ = s.SetReadDeadline(time.Now().Add(leftOver))
+	_, _ = io.CopyN(w, s, int64(waiting))
+}
+
 // command returns the operator's command, to run for somebody.
 func (c *Console) command(ctx context.Context, who visitor, o remote.Order, dir string, asks bool) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, c.Command, o.Args...)
@@ -184,7 +200,7 @@ func (j *job) follow(ctx context.Context, cmd *exec.Cmd, from []source, terminal
 	defer j.cancel(nil)
 	var reading sync.WaitGroup
 	for _, s := range from {
-		reading.Go(func() { _, _ = io.Copy(stream{j.out, s.as}, s) }) // until nobody has it open any more
+		reading.Go(func() { s.copyTo(stream{j.out, s.as}) })
 	}
 	err := cmd.Wait()
 	j.out.finish()

@@ -55,8 +55,8 @@ func lookUp(get func(name string) string) Settings {
 	return s
 }
 
-// Decode reads lines of the form NAME=VALUE, also as a shell's profile has them. Empty lines, and those that begin with
-// #, are left out.
+// Decode reads lines of the form NAME=VALUE, also as a shell's profile has them. Empty lines and comments are left
+// out.
 func Decode(data []byte) (Settings, error) {
 	var known Settings
 	values := map[string]string{}
@@ -64,8 +64,9 @@ func Decode(data []byte) (Settings, error) {
 		values[v.name] = ""
 		values[strings.ToLower(v.name)] = ""
 	}
-	for i, line := range strings.Split(strings.TrimPrefix(string(data), "\ufeff"), "\n") {
-		line = strings.TrimSpace(line)
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(string(data), "\ufeff"))
+	for i, line := range strings.Split(text, "\n") {
+		line, _, _ = strings.Cut(strings.Join(strings.Fields(line), " "), " #")
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}

@@ -90,6 +90,7 @@ func TestFileAsPeopleWriteIt(t *testing.T) {
 	for _, text := range []string{
 		"HTTPS_PROXY=http://user:secret@proxy:3128\nNO_PROXY=a,b",
 		"\ufeffHTTPS_PROXY = http://user:secret@proxy:3128\r\nNO_PROXY = a,b\r\n",
+		"# the way out\rHTTPS_PROXY=http://user:secret@proxy:3128 # checked\rNO_PROXY=a,b",
 		"export https_proxy=\"http://user:secret@proxy:3128\"\nexport no_proxy='a,b'\n",
 	} {
 		if got, err := Decode([]byte(text)); err != nil || got != want {
