@@ -199,8 +199,8 @@ func forget() *ffcli.Command {
 			if err := op.Forget(ctx, label); err != nil {
 				return err
 			}
-			program.Printf("%s is forgotten, and its name is free. No door lets it in. If it reads the store itself, it goes on "+
-				"updating until somebody runs 'sluice leave' there.\n", label)
+			program.Printf("%s is forgotten, and its name is free. No door lets it in. If it reads the store itself, "+
+				"it goes on updating until somebody runs 'sluice leave' there.\n", label)
 			var secrets []string
 			kind := fleet.KindOf(rows, label)
 			if unknown == nil && kind != "" {

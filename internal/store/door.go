@@ -53,8 +53,8 @@ type door struct {
 func newDoor(u *url.URL, id Identity) (Store, error) {
 	path := strings.Trim(u.Path, "/")
 	if u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
-		return nil,
-			outcome.Config("the store's URL: %q must be like https://door.example.com, or https://door.example.com/fleets/NAME", u)
+		return nil, outcome.Config("the store's URL: %q must be like https://door.example.com, or "+
+			"https://door.example.com/fleets/NAME", u)
 	}
 	base := "https://" + u.Host
 	if path != "" {

@@ -194,7 +194,7 @@ func (k *Keeper) look(ctx context.Context, files *files) (calm bool) {
 }
 
 func (k *Keeper) askRoot(state record.State) {
-	// Upkeep already runs in the soak of Sluice's first build. Root's look runs the good one, and would fail with 203/EXEC.
+	// Upkeep already runs in the soak of Sluice's first build. Root's look needs the good one (203/EXEC).
 	if _, err := os.Lstat(k.Root.Path(layout.Good, layout.Pipeline)); err != nil {
 		return
 	}
