@@ -84,8 +84,9 @@ func (c *Common) Name() (contract.Component, error) {
 // Later is what a program does beside what somebody waits for. Main ends once it is done.
 var Later sync.WaitGroup
 
-// finishTime is how long a step may go on after somebody has stopped the program.
-const finishTime = 10 * time.Second
+// finishTime is how long a step may go on after somebody has stopped the program. A busy store takes that long, and a
+// console kills its job only after 30 seconds.
+const finishTime = 25 * time.Second
 
 // Finishing returns a context for a step that would leave something half-done. It ends finishTime after ctx.
 func Finishing(ctx context.Context) (context.Context, context.CancelFunc) {

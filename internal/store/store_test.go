@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"context"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -98,9 +99,12 @@ func TestBrokenUpload(t *testing.T) {
 		r.Out.Host = r.In.Host // which is signed
 	}})
 	defer front.Close()
-	usual := http.DefaultTransport
-	defer func() { http.DefaultTransport = usual }()
-	http.DefaultTransport = front.Client().Transport
+	authority := filepath.Join(t.TempDir(), "ca.pem")
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw})
+	if err := os.WriteFile(authority, certificate, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("AWS_CA_BUNDLE", authority)
 	s, err := store.Open(strings.Replace(direct.String(), "http://"+address, front.URL, 1))
 	if err != nil {
 		t.Fatal(err)
