@@ -12,9 +12,10 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
-	"sluice/internal/apply"
+	"sluice/internal/box/apply"
+	"sluice/internal/box/record"
+	"sluice/internal/box/step"
 	"sluice/internal/program"
-	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
 
@@ -28,7 +29,7 @@ func command() *ffcli.Command {
 		ShortUsage: "apply -component NAME [-again | -repair]", FlagSet: set,
 		LongHelp: "Reads /opt/sluice/NAME. Writes there and to /etc/systemd/system, /etc/sysusers.d and\n" +
 			"/etc/tmpfiles.d, and restarts what changed. result.json says how it ended.",
-		Exec: common.Exec(func(ctx context.Context, state record.State) error {
+		Exec: step.Exec(common, func(ctx context.Context, state record.State) error {
 			manager := systemd.Of(common.Root())
 			defer manager.Close()
 			a := &apply.Applier{State: state, Manager: manager, Log: program.Log, Status: program.Status, Now: time.Now,

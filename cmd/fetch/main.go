@@ -16,10 +16,10 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
+	"sluice/internal/box/fetch"
 	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/fetch"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/program"

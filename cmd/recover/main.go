@@ -15,14 +15,15 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
-	"sluice/internal/apply"
-	"sluice/internal/backup"
+	"sluice/internal/box/apply"
+	"sluice/internal/box/backup"
+	"sluice/internal/box/record"
+	"sluice/internal/box/selfcheck"
+	"sluice/internal/box/step"
 	"sluice/internal/config"
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/record"
-	"sluice/internal/selfcheck"
 	"sluice/internal/systemd"
 )
 
@@ -48,7 +49,7 @@ func command() *ffcli.Command {
 			if *boot {
 				return each(common, record.State.Open, func(a *apply.Applier) error { return a.Recover(ctx, true) })
 			}
-			state, err := common.State()
+			state, err := step.State(common)
 			if err != nil {
 				return err
 			}

@@ -15,11 +15,11 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
-	"sluice/internal/console"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/serve"
+	"sluice/internal/server/console"
+	"sluice/internal/server/serve"
 	"sluice/internal/store"
 )
 

@@ -16,10 +16,10 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
-	"sluice/internal/door"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/serve"
+	"sluice/internal/server/door"
+	"sluice/internal/server/serve"
 	"sluice/internal/store"
 )
 

@@ -16,21 +16,21 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sluice/internal/apply"
-	"sluice/internal/backup"
+	"sluice/internal/box/apply"
+	"sluice/internal/box/backup"
+	"sluice/internal/box/enroll"
+	"sluice/internal/box/record"
 	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/enroll"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
 	"sluice/internal/migrate"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/reason"
-	"sluice/internal/record"
-	"sluice/internal/screen"
 	"sluice/internal/systemd"
+	"sluice/internal/ui/screen"
 )
 
 // A linuxBox is this machine, or a tree below another root.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 )
 
 // A chat returns the message of a request, or why its service would refuse it.

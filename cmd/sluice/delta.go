@@ -21,7 +21,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/refdiff"
-	"sluice/internal/screen"
+	"sluice/internal/ui/screen"
 )
 
 func delta() *ffcli.Command {

@@ -23,8 +23,8 @@ import (
 
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/store"

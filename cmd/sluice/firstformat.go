@@ -11,8 +11,8 @@ import (
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/fleet"
 	"sluice/internal/migrate"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 )

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/screen"
 	"sluice/internal/store"
+	"sluice/internal/ui/screen"
 )
 
 // frame is the page around what `sluice status -html` shows.

@@ -14,13 +14,13 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
 	"sluice/internal/migrate"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/screen"
 	"sluice/internal/store"
+	"sluice/internal/ui/screen"
 )
 
 type migrateFlags struct {

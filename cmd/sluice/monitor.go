@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/program"
 	"sluice/internal/store"
 )

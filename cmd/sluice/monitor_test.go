@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/store"

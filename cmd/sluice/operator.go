@@ -14,13 +14,13 @@ import (
 	"time"
 
 	"sluice/internal/bundle"
+	"sluice/internal/consoleapi"
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/remote"
-	"sluice/internal/screen"
 	"sluice/internal/store"
+	"sluice/internal/ui/screen"
 )
 
 // A list is a flag that may be given more than once.
@@ -107,7 +107,7 @@ func (a *access) open(ctx context.Context) (*fleet.Operator, error) {
 			}
 			told[s] = true
 		}
-		who, served, _, err := remote.Served()
+		who, served, _, err := consoleapi.Served()
 		if served && err == nil { // he acts under his own name
 			op.Actor, op.Only, op.Away = string(who.Label), who.Only, true
 			op.Builds = who.Role == contract.RoleBuild

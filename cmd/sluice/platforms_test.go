@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 )
 
 func TestStatusShowsPlatformsWhereBoxesDiffer(t *testing.T) {

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/screen"
+	"sluice/internal/ui/screen"
 )
 
 // A setupChange is what the question says of component box, in the place of versions.

@@ -21,14 +21,14 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 	"golang.org/x/term"
 
+	"sluice/internal/consoleapi"
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/proxy"
-	"sluice/internal/remote"
-	"sluice/internal/screen"
 	"sluice/internal/token"
+	"sluice/internal/ui/screen"
 )
 
 // remotely are the verbs that a console runs for others, and the role that it takes at least. What decides about keys
@@ -51,7 +51,7 @@ func through(c *ffcli.Command, path string) *ffcli.Command {
 		return c
 	}
 	c.Exec = func(ctx context.Context, operands []string) error {
-		if who, served, asks, err := remote.Served(); err != nil || served {
+		if who, served, asks, err := consoleapi.Served(); err != nil || served {
 			if err == nil {
 				err = may(who, path, c.FlagSet, operands)
 			}
@@ -88,7 +88,7 @@ func ends(who contract.Token, now time.Time) string {
 		return ""
 	}
 	return fmt.Sprintf("Your token ends %s. Get a new one from another owner, or on the console's machine, and run "+
-		"'sluice join %s'", screen.When(who.Until.Time, now), remote.Address())
+		"'sluice join %s'", screen.When(who.Until.Time, now), consoleapi.Address())
 }
 
 // harmless are the kinds of values that others may give. Files, URLs and commands are the console's own, and so is
@@ -102,7 +102,7 @@ var owners = []string{"expires", "replace", "strand"}
 // may returns an error if somebody may not run a verb on this remote.
 func may(who contract.Token, path string, set *flag.FlagSet, operands []string) error {
 	deny := func(format string, args ...any) error {
-		return &outcome.StatusError{Status: remote.Denied, Text: fmt.Sprintf(format, args...)}
+		return &outcome.StatusError{Status: consoleapi.Denied, Text: fmt.Sprintf(format, args...)}
 	}
 	least := remotely[path]
 	if path == "set" && len(operands) == 0 && looks(set) {
@@ -165,7 +165,7 @@ func looks(set *flag.FlagSet) bool {
 
 // offers returns the commands that whoever looks through a console may run.
 func offers(t contract.Target, all ...screen.Do) (out []screen.Do) {
-	who, served, _, err := remote.Served()
+	who, served, _, err := consoleapi.Served()
 	for _, do := range all {
 		least := cmp.Or(remotely[do.Args[0]], remotely[strings.Join(do.Args, " ")])
 		if err == nil && served && least != "" && who.Role.Includes(least) &&
@@ -188,12 +188,12 @@ func uploaded(files string) bool {
 
 // elsewhere runs this very command on a remote.
 func elsewhere(ctx context.Context, seat *fleet.Seat, path string, set *flag.FlagSet, operands []string) error {
-	client, err := remote.NewClient(seat.URL, seat.Token, seat.CA)
+	client, err := consoleapi.NewClient(seat.URL, seat.Token, seat.CA)
 	if err != nil {
 		return err
 	}
 	args, files := ordered(path, set, operands)
-	o := remote.Order{Args: args, Plain: os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"}
+	o := consoleapi.Order{Args: args, Plain: os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"}
 	for i, f := range []*os.File{os.Stdin, os.Stdout, os.Stderr} {
 		o.Terminal[i] = term.IsTerminal(int(f.Fd()))
 		if w, h, err := term.GetSize(int(f.Fd())); err == nil {
@@ -204,7 +204,7 @@ func elsewhere(ctx context.Context, seat *fleet.Seat, path string, set *flag.Fla
 	if err = upload(ctx, client, o, files); err == nil {
 		status, err = attached(ctx, client, o, set)
 	}
-	var refused *remote.Refused
+	var refused *consoleapi.Refused
 	if errors.As(err, &refused) && refused.Status > 0 {
 		text := "sluice: " + strings.TrimPrefix(strings.TrimSpace(refused.Text), "sluice: ") // often the command's own words
 		if refused.HTTP == http.StatusUnauthorized {
@@ -220,7 +220,7 @@ func elsewhere(ctx context.Context, seat *fleet.Seat, path string, set *flag.Fla
 }
 
 // attached runs an order with the standard input and output of this command.
-func attached(ctx context.Context, client *remote.Client, o remote.Order, set *flag.FlagSet) (int, error) {
+func attached(ctx context.Context, client *consoleapi.Client, o consoleapi.Order, set *flag.FlagSet) (int, error) {
 	var in io.Reader = os.Stdin
 	if o.Terminal[0] { // the other side has the terminal: it shows what is typed, and understands ^C
 		was, err := term.MakeRaw(int(os.Stdin.Fd()))
@@ -232,7 +232,7 @@ func attached(ctx context.Context, client *remote.Client, o remote.Order, set *f
 		in = nil // it may be the list that a script reads in a loop around this
 	}
 	status, err := client.Run(ctx, o, in, os.Stdout, os.Stderr)
-	if err != nil && o.Terminal[remote.Stderr] { // a question may stand there
+	if err != nil && o.Terminal[consoleapi.Stderr] { // a question may stand there
 		program.Eprintf("\r\n")
 	}
 	return status, err
@@ -240,7 +240,7 @@ func attached(ctx context.Context, client *remote.Client, o remote.Order, set *f
 
 // upload brings the files of an order to the console, by their place among its arguments. That may take long, so it
 // first asks whether the console would run the order.
-func upload(ctx context.Context, client *remote.Client, o remote.Order, files map[int]string) error {
+func upload(ctx context.Context, client *consoleapi.Client, o consoleapi.Order, files map[int]string) error {
 	if len(files) == 0 {
 		return nil
 	}
@@ -269,7 +269,7 @@ func ordered(path string, set *flag.FlagSet, operands []string) (out []string, f
 			switch {
 			case f.Name == "deployment":
 			case program.Kind(f) == "bundle":
-				out = append(out, "-"+f.Name, remote.Upload("", value))
+				out = append(out, "-"+f.Name, consoleapi.Upload("", value))
 				files[len(out)-1] = value
 			default:
 				out = append(out, "-"+f.Name+"="+value)
@@ -299,7 +299,7 @@ func seatAt(address, name string) (fleet.Seat, error) {
 // unjoined says what may be wrong with how somebody has named a console.
 func unjoined(err error, seat fleet.Seat) error {
 	var authority x509.UnknownAuthorityError
-	var refused *remote.Refused
+	var refused *consoleapi.Refused
 	var proxied *proxy.Error
 	url, perr := neturl.Parse(seat.URL)
 	switch {
@@ -342,7 +342,7 @@ func joinConsole(ctx context.Context, address, name, tokenFile, caFile string) e
 	if !token.Form(seat.Token) {
 		return outcome.Guide("this is no token: give the line that 'sluice token NAME' has printed")
 	}
-	client, err := remote.NewClient(seat.URL, seat.Token, ca)
+	client, err := consoleapi.NewClient(seat.URL, seat.Token, ca)
 	if err != nil {
 		return err
 	}

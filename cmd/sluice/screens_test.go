@@ -12,13 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"sluice/internal/box/enroll"
 	"sluice/internal/contract"
-	"sluice/internal/enroll"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/reason"
-	"sluice/internal/screen"
+	"sluice/internal/ui/screen"
 )
 
 // The moment of all screens.

@@ -13,11 +13,11 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/screen"
+	"sluice/internal/ui/screen"
 )
 
 // setting is one run of `sluice set`: an update of component box.

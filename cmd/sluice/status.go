@@ -10,10 +10,10 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/screen"
+	"sluice/internal/ui/screen"
 )
 
 // read opens the deployment for a verb that changes nothing. It can go on with what this

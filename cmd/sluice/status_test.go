@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/program"
 	"sluice/internal/store"
 )

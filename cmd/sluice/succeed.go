@@ -11,8 +11,8 @@ import (
 	"golang.org/x/term"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/program"
 )
 

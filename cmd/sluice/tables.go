@@ -9,9 +9,9 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
-	"sluice/internal/screen"
+	"sluice/internal/operator/fleet"
+	"sluice/internal/ui/screen"
 )
 
 // tones are the colours of rows.

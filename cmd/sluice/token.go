@@ -12,14 +12,14 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
+	"sluice/internal/consoleapi"
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/remote"
-	"sluice/internal/screen"
 	"sluice/internal/store"
 	"sluice/internal/token"
+	"sluice/internal/ui/screen"
 )
 
 func tokenVerb() *ffcli.Command {
@@ -163,7 +163,7 @@ func (a *access) letIn(ctx context.Context, who contract.Token) error {
 	if err := another(who.Label); err != nil {
 		return err
 	}
-	caller, _, _, err := remote.Served()
+	caller, _, _, err := consoleapi.Served()
 	if err != nil {
 		return err
 	}
@@ -185,13 +185,13 @@ func (a *access) letIn(ctx context.Context, who contract.Token) error {
 	program.Printf("%s\n", made)
 	program.Eprintf("This is now the only token of %s, who is %s until %s. Keep it: it is not stored anywhere. "+
 		"With it, run 'sluice join %s'\n", who.Label, who.Role, who.Until.Format(time.DateOnly),
-		cmp.Or(remote.Address(), "https://CONSOLE:8444/"+filepath.Base(h.Dir)))
+		cmp.Or(consoleapi.Address(), "https://CONSOLE:8444/"+filepath.Base(h.Dir)))
 	return nil
 }
 
 // another returns an error if somebody at a console would lock himself out.
 func another(who contract.Label) error {
-	caller, served, _, err := remote.Served()
+	caller, served, _, err := consoleapi.Served()
 	if err == nil && served && caller.Label == who {
 		err = fmt.Errorf("your own token would end at once, and you could not go on: another owner must do this, or you on " +
 			"the console's machine")

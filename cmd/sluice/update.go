@@ -14,12 +14,12 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/reason"
-	"sluice/internal/screen"
+	"sluice/internal/ui/screen"
 )
 
 // updating is one run of `sluice update`.

@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
-	"sluice/internal/screen"
+	"sluice/internal/operator/fleet"
+	"sluice/internal/ui/screen"
 )
 
 const (

@@ -14,12 +14,12 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/reason"
-	"sluice/internal/screen"
+	"sluice/internal/ui/screen"
 )
 
 // defaultWait is how long -wait waits for the boxes.

@@ -11,10 +11,10 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/program"
 	"sluice/internal/reason"
-	"sluice/internal/screen"
+	"sluice/internal/ui/screen"
 )
 
 func why() *ffcli.Command {

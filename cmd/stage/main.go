@@ -13,10 +13,11 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
+	"sluice/internal/box/record"
+	"sluice/internal/box/stage"
+	"sluice/internal/box/step"
 	"sluice/internal/contract"
 	"sluice/internal/program"
-	"sluice/internal/record"
-	"sluice/internal/stage"
 )
 
 func main() { program.Main(command()) }
@@ -33,7 +34,7 @@ func command() *ffcli.Command {
 		LongHelp: "Reads /data/sluice/NAME/verified and /run/sluice-pointer/NAME. Writes /opt/sluice/NAME: sets/,\n" +
 			"seen.json, versions.json, staged.json and, if the promote ends here, result.json. Raises the marker\n" +
 			"`staged` for apply.",
-		Exec: common.Exec(func(ctx context.Context, state record.State) error {
+		Exec: step.Exec(common, func(ctx context.Context, state record.State) error {
 			wait, cancel := context.WithTimeout(ctx, lockWait)
 			defer cancel()
 			s := &stage.Stager{State: state, Log: program.Log, Status: program.Status, DryRun: *dry,

@@ -15,11 +15,11 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
+	"sluice/internal/box/selfcheck"
+	"sluice/internal/box/upkeep"
 	"sluice/internal/layout"
 	"sluice/internal/program"
-	"sluice/internal/selfcheck"
 	"sluice/internal/systemd"
-	"sluice/internal/upkeep"
 )
 
 func main() {

@@ -6,13 +6,14 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
+	"sluice/internal/box/step"
+	"sluice/internal/box/verify"
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/reason"
-	"sluice/internal/verify"
 )
 
 // What a person may ask verify. The service doesn't use these verbs.
@@ -23,7 +24,7 @@ func pointer() *ffcli.Command {
 		ShortUsage: "verify pointer -component NAME FILE", FlagSet: set,
 		Exec: program.Operand("give one file: verify pointer -component NAME FILE", func(_ context.Context,
 			name string) error {
-			state, err := common.State()
+			state, err := step.State(common)
 			if err != nil {
 				return err
 			}

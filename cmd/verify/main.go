@@ -12,10 +12,11 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
+	"sluice/internal/box/record"
+	"sluice/internal/box/step"
+	"sluice/internal/box/verify"
 	"sluice/internal/layout"
 	"sluice/internal/program"
-	"sluice/internal/record"
-	"sluice/internal/verify"
 )
 
 func main() { program.Main(command()) }
@@ -29,7 +30,7 @@ func command() *ffcli.Command {
 		ShortUsage: "verify -component NAME | verify pointer -component NAME FILE | verify bundle FILE", FlagSet: set,
 		LongHelp: "Reads /data/sluice/NAME/incoming. Writes /data/sluice/NAME/verified: the tree, the hint\n" +
 			"(requested.json) and the verdict. Raises the marker `requested` for stage.",
-		Exec: common.Exec(func(ctx context.Context, state record.State) error {
+		Exec: step.Exec(common, func(ctx context.Context, state record.State) error {
 			if err := common.RunBy(layout.UserVerify); err != nil {
 				return err
 			}

@@ -230,7 +230,7 @@ func (l *VersionLog) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	return err
 }
 
-// A Phase says how far a roll has come. internal/apply/phases.go explains each.
+// A Phase says how far a roll has come. internal/box/apply/phases.go explains each.
 type Phase string
 
 // A Journal describes the roll that is open.

@@ -9,13 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 
-	"sluice/internal/apply"
+	"sluice/internal/box/apply"
+	"sluice/internal/box/enroll"
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/enroll"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
-	"sluice/internal/record"
 	"sluice/internal/trust"
 )
 

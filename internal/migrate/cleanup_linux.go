@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/internal/box/enroll"
 	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/enroll"
 	"sluice/internal/layout"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/store"
 	"sluice/internal/token"
 	"sluice/internal/trust"

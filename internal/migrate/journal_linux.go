@@ -9,9 +9,9 @@ import (
 
 	"github.com/go-json-experiment/json"
 
+	"sluice/internal/box/enroll"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/enroll"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 )

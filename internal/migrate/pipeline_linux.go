@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/internal/box/node"
+	"sluice/internal/box/record"
 	"sluice/internal/layout"
-	"sluice/internal/node"
-	"sluice/internal/record"
 	"sluice/internal/unit"
 )
 

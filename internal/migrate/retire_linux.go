@@ -4,13 +4,13 @@ import (
 	"context"
 	"math"
 
-	"sluice/internal/apply"
+	"sluice/internal/box/apply"
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
-	"sluice/internal/record"
 	"sluice/internal/trust"
 )
 

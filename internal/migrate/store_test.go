@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/token"

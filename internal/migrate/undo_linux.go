@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"sluice/internal/box/record"
 	"sluice/internal/layout"
-	"sluice/internal/record"
 	"sluice/internal/systemd"
 )
 

@@ -122,7 +122,7 @@ func TestPackages(t *testing.T) {
 // The tests of what counts in bytes and seconds pass with 32 bits, too.
 func TestUnitTests(t *testing.T) {
 	command := exec.CommandContext(t.Context(), "go", "test", "-trimpath", "-short", "-vet=off", "-exec", "qemu-arm",
-		"-run", "^(TestTimesAreExactOrRefused|TestAnyFiles|TestOtherNumbers)$", "sluice/internal/backup",
+		"-run", "^(TestTimesAreExactOrRefused|TestAnyFiles|TestOtherNumbers)$", "sluice/internal/box/backup",
 		"sluice/internal/refdiff")
 	command.Env = append(os.Environ(), "CGO_ENABLED=0", "GOARCH=arm", "GOARM=7")
 	if out, err := command.CombinedOutput(); err != nil || strings.Contains(string(out), "no tests to run") {

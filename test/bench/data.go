@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"sluice/internal/backup"
+	"sluice/internal/box/backup"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 )

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
-	"sluice/internal/record"
 )
 
 // A box was set up by hand: a service with its program, enabled and running.

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
-	"sluice/internal/record"
 )
 
 func must[T any](t *testing.T) func(T, error) T {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/internal/backup"
+	"sluice/internal/box/backup"
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"

@@ -15,10 +15,10 @@ import (
 	"sync"
 	"time"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
-	"sluice/internal/record"
 )
 
 // Folders of a box that its operator works in.

@@ -14,12 +14,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
-	"sluice/internal/record"
 	"sluice/test/sample"
 	"sluice/test/signed"
 )

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
-	"sluice/internal/record"
 )
 
 // The manager executes itself anew, as its package's upgrade makes it do, in

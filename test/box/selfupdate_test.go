@@ -13,12 +13,12 @@ import (
 	"sync"
 	"testing"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
-	"sluice/internal/record"
 	"sluice/test/sample"
 )
 

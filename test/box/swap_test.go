@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
-	"sluice/internal/record"
 	"sluice/test/sample"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/test/sample"
 )

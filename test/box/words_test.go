@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
-	"sluice/internal/record"
 )
 
 // Whatever becomes of a service that fails, the reason has its last words, or says

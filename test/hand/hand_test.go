@@ -23,13 +23,13 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sys/unix"
 
+	"sluice/internal/box/record"
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
-	"sluice/internal/record"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/reason"
 	"sluice/internal/trust"
 )

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/store"
 	"sluice/test/signed"
 	"sluice/test/suite"

@@ -27,8 +27,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/trust"

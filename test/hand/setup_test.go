@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
-	"sluice/internal/record"
+	"sluice/internal/operator/fleet"
 )
 
 func (w *world) setupPointer() fleet.Shown {

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/internal/box/fetch"
+	"sluice/internal/box/record"
 	"sluice/internal/config"
 	"sluice/internal/contract"
-	"sluice/internal/fetch"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
-	"sluice/internal/record"
 	"sluice/internal/store"
 )
 

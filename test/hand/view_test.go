@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
-	"sluice/internal/record"
 )
 
 // The owner of a box sees what keeps it from its store, and a script sees that there

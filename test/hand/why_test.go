@@ -11,8 +11,8 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 	"sluice/internal/trust"
 	"sluice/test/signed"
 )

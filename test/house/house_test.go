@@ -17,8 +17,8 @@ import (
 
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
-	"sluice/internal/fleet"
 	"sluice/internal/layout"
+	"sluice/internal/operator/fleet"
 )
 
 const top = "../.."
@@ -67,7 +67,7 @@ func TestImports(t *testing.T) {
 
 // pure packages do no I/O.
 func TestPurePackages(t *testing.T) {
-	for _, p := range []string{"graph", "decide", "impact", "contract", "outcome", "reason", "layout"} {
+	for _, p := range []string{"box/graph", "box/decide", "impact", "contract", "outcome", "reason", "layout"} {
 		t.Run(p, func(t *testing.T) {
 			out, err := exec.Command("go", "list", "-f", `{{join .Imports " "}}`, "sluice/internal/"+p).Output()
 			if err != nil {
@@ -86,36 +86,59 @@ func TestPurePackages(t *testing.T) {
 	}
 }
 
-// Imports go down only. A package may import what is on a lower floor of the table in CONTRIBUTING.md.
-func TestFloors(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(top, "CONTRIBUTING.md"))
-	if err != nil {
-		t.Fatal(err)
+// mayImport has the parts of internal/ that each part may import, beside itself and the shared packages.
+var mayImport = map[string][]string{
+	"shared":   nil,
+	"box":      nil,
+	"operator": nil,
+	"ui":       {"operator"},
+	"server":   {"operator", "ui"},
+	"migrate":  {"box", "operator"},
+}
+
+// partOf returns the part of internal/ that a package belongs to; "" if it is elsewhere.
+func partOf(path string) string {
+	rest, internal := strings.CutPrefix(path, "sluice/internal/")
+	part, _, _ := strings.Cut(rest, "/")
+	if _, named := mayImport[part]; internal && !named {
+		return "shared"
+	} else if internal {
+		return part
 	}
-	_, table, _ := strings.Cut(string(page), "```\ncmd → ")
-	table, _, _ = strings.Cut(table, "```")
-	floor := map[string]int{}
-	for i, names := range strings.Split(table, "→") { // from the top
-		for _, n := range strings.Split(names, ",") {
-			floor["sluice/internal/"+strings.TrimSpace(n)] = -i
-		}
-	}
+	return ""
+}
+
+func TestPartsKeepApart(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "sluice/internal/...").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Fields(line)
-		at, known := floor[fields[0]]
-		if !known {
-			t.Errorf("%s has no floor: add it to the table in CONTRIBUTING.md", fields[0])
-		}
+		part := partOf(fields[0])
 		for _, dep := range fields[1:] {
-			if below, ours := floor[dep]; ours && below >= at {
-				t.Errorf("%s imports %s, which is not below it", fields[0], dep)
+			other := partOf(dep)
+			crosses := other != "" && other != "shared" && other != part && !slices.Contains(mayImport[part], other)
+			// A verb has no flags and prints nothing, so that every front end can use it.
+			frontEnd := part == "operator" && (dep == "flag" || dep == "sluice/internal/program")
+			if crosses || frontEnd {
+				t.Errorf("%s imports %s: see 'Packages' in CONTRIBUTING.md", fields[0], dep)
 			}
 		}
 	}
+}
+
+// productFiles returns the Go files of cmd/ and internal/, without tests.
+func productFiles(t *testing.T) (files []string) {
+	t.Helper()
+	for _, pattern := range []string{"cmd/*/*.go", "internal/*/*.go", "internal/*/*/*.go"} {
+		found, err := filepath.Glob(filepath.Join(top, pattern))
+		if err != nil || len(found) == 0 {
+			t.Fatalf("%s: %v", pattern, err)
+		}
+		files = append(files, found...)
+	}
+	return slices.DeleteFunc(files, func(file string) bool { return strings.HasSuffix(file, "_test.go") })
 }
 
 // thresholds are what `systemd-analyze security` may say of a unit, times ten. It does not see that the units of a roll
@@ -444,15 +467,12 @@ func TestOnePlacePrints(t *testing.T) {
 // Every invariant stands in the code.
 func TestDocsNameWhatThereIs(t *testing.T) {
 	var code strings.Builder
-	files, _ := filepath.Glob(filepath.Join(top, "internal/*/*.go"))
-	for _, f := range files {
-		if !strings.HasSuffix(f, "_test.go") {
-			data, err := os.ReadFile(f)
-			if err != nil {
-				t.Fatal(err)
-			}
-			code.Write(data)
+	for _, f := range productFiles(t) {
+		data, err := os.ReadFile(f)
+		if err != nil {
+			t.Fatal(err)
 		}
+		code.Write(data)
 	}
 	for i := 1; i <= 6; i++ {
 		if !strings.Contains(code.String(), fmt.Sprintf("(I%d)", i)) {
@@ -495,7 +515,8 @@ const maxPages = 1000
 
 // README names the pages to read first. They stay short.
 func TestFirstPagesAreShort(t *testing.T) {
-	pages := []string{"README.md", "internal/layout/layout.go", "internal/stage/way.go", "internal/apply/phases.go"}
+	pages := []string{"README.md", "internal/layout/layout.go", "internal/box/stage/way.go",
+		"internal/box/apply/phases.go"}
 	readme, err := os.ReadFile(filepath.Join(top, pages[0]))
 	if err != nil {
 		t.Fatal(err)

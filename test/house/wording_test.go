@@ -23,11 +23,11 @@ var readsWording = map[string]string{
 func TestNothingBranchesOnWording(t *testing.T) {
 	searches := regexp.MustCompile(`^strings\.(Contains|HasPrefix|HasSuffix|Cut|Split|Index|Fields|TrimPrefix|Replace)`)
 	wording := regexp.MustCompile(`\.Error\(\)|\.(Reason|Pending|Detail)\b`)
-	files, _ := filepath.Glob(filepath.Join(top, "[ci][mn]*/*/*.go")) // cmd and internal
+	files := productFiles(t)
 	unused := len(readsWording)
 	for _, path := range files {
 		name, _ := filepath.Rel(top, path)
-		if strings.HasSuffix(name, "_test.go") || strings.HasPrefix(name, "internal/reason/") {
+		if strings.HasPrefix(name, "internal/reason/") {
 			continue
 		}
 		positions := token.NewFileSet()

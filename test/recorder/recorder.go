@@ -17,7 +17,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/unit"
 
-	"sluice/internal/backup"
+	"sluice/internal/box/backup"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/internal/apply"
+	"sluice/internal/box/apply"
+	"sluice/internal/box/enroll"
 	"sluice/internal/contract"
-	"sluice/internal/enroll"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 )
