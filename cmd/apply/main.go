@@ -2,8 +2,12 @@
 // NAME` when stage has raised its marker.
 //
 // It reads sets/ and root's records. It writes them, /etc and the service manager's
-// state. It never reads what unprivileged programs wrote, and reaches no network
-// except loopback. If it is killed, recover finishes or undoes its work.
+// state. It reaches no network except loopback. If it is killed, recover finishes or
+// undoes its work.
+//
+// It installs a release only from sets/, but it has untrusted input too: upkeep's marker,
+// the pointer that sluice-pointer@ downloads for a store probe (whose signature it checks),
+// the answers of probes, the output of version commands, and the logs of services.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Stage is the only program of root that reads what unprivileged programs wrote.
+// Stage is the only program of root that takes a release from the unprivileged programs.
 // systemd starts `stage -component NAME` when verify has raised its marker.
 //
 // It reads the hint, the pointer that sluice-pointer@ has downloaded, and the
