@@ -27,9 +27,9 @@ func main() { program.Main(command()) }
 
 func command() *ffcli.Command {
 	set, common := program.Flags("apply")
-	again := set.Bool("again", false, "try a promote again that has already ended on this box")
-	repair := set.Bool("repair", false, "install nothing: put back what is missing or dead of the good build")
-	return &ffcli.Command{Name: "apply", ShortHelp: "install what is staged, or go back",
+	again := set.Bool("again", false, "retry a promote that has already ended on this box")
+	repair := set.Bool("repair", false, "install nothing: restore the good build's missing files and dead services")
+	return &ffcli.Command{Name: "apply", ShortHelp: "install the staged release, and roll back if it fails",
 		ShortUsage: "apply -component NAME [-again | -repair]", FlagSet: set,
 		LongHelp: "Reads /opt/sluice/NAME. Writes there and to /etc/systemd/system, /etc/sysusers.d and\n" +
 			"/etc/tmpfiles.d, and restarts what changed. result.json says how it ended.",

@@ -34,7 +34,7 @@ func command() *ffcli.Command {
 		LongHelp: "Reads the store, /etc/sluice and root's records. Writes /data/sluice/*/incoming and the\n" +
 			"box's heartbeat in the store. Raises the marker `fetched` for verify.",
 		Subcommands: []*ffcli.Command{
-			verb("watch", "follow the store until you stop it", func(ctx context.Context, f *fetch.Fetcher) error {
+			verb("watch", "watch the store until you stop it", func(ctx context.Context, f *fetch.Fetcher) error {
 				// Each time that fetch wakes up, Go would wake a second thread to look for more work. There is none.
 				runtime.GOMAXPROCS(1)
 				program.Ready()

@@ -61,11 +61,11 @@ func command() *ffcli.Command {
 
 func heal() *ffcli.Command {
 	set, common := program.Flags("recover heal")
-	urgent := set.Bool("urgent", false, "repair only what can't wait an hour: folders, path units, interrupted rolls")
-	return &ffcli.Command{Name: "heal", ShortHelp: "repair what nothing else would",
+	urgent := set.Bool("urgent", false, "make only the urgent repairs: folders, path units, interrupted rolls")
+	return &ffcli.Command{Name: "heal", ShortHelp: "repair Sluice's own folders, units and records",
 		ShortUsage: "recover heal [-urgent]", FlagSet: set,
-		LongHelp: "Gives Sluice's folders back their modes and owners, starts path units that have stopped watching,\n" +
-			"and recovers a roll that nobody works on. Removes what killed runs left, and lists in drift.json what\n" +
+		LongHelp: "Restores the modes and owners of Sluice's folders, starts path units that have stopped watching,\n" +
+			"and recovers an abandoned roll. Removes what killed runs left, and lists in drift.json what\n" +
 			"differs from the good build. Undoes a self-update that does not prove itself within an hour. It\n" +
 			"restarts no service of a component.",
 		Exec: program.Alone(func(ctx context.Context) error {
@@ -85,9 +85,9 @@ func heal() *ffcli.Command {
 
 func data() *ffcli.Command {
 	set, common := program.Flags("recover data")
-	return &ffcli.Command{Name: "data", ShortHelp: "copy the data of services, or put it back",
+	return &ffcli.Command{Name: "data", ShortHelp: "copy or restore the data of services",
 		ShortUsage: "recover data begin|complete NAME|return|recall NAME NEWER|prune FOLDER[=INODE]...", FlagSet: set,
-		LongHelp: "apply and recover run this when a build's data is to go back with it. A copy is in .FOLDER.sluice-data\n" +
+		LongHelp: "apply and recover run this when a rollback must restore the data too. A copy is in .FOLDER.sluice-data\n" +
 			"beside its folder. begin makes one while the services run. complete brings it up to date once they are\n" +
 			"stopped, and names it. return exchanges the folder with the copy that has this inode, and keeps the\n" +
 			"newer data as NEWER. recall does so with a copy of an earlier roll. prune removes copies that are older than\n" +
@@ -100,7 +100,7 @@ func data() *ffcli.Command {
 			if program.Started() {
 				line := make([]byte, len(systemd.Go))
 				if _, err := io.ReadFull(os.Stdin, line); err != nil || string(line) != systemd.Go {
-					return errors.New("whoever wanted this is gone: nothing was done")
+					return errors.New("the calling process has exited: nothing was done")
 				}
 			}
 			return task.Run(ctx, common.Root(), &durable.Disk{})

@@ -29,11 +29,11 @@ func main() {
 
 func command() *ffcli.Command {
 	set, common := program.Flags("upkeep")
-	probes := set.Bool("probes", false, "ask the probes of the good builds instead, and report in /run/sluice-probe")
-	return &ffcli.Command{Name: "upkeep", ShortHelp: "watch whether the box is as the good builds made it",
+	probes := set.Bool("probes", false, "run the probes of the good builds instead, and report in /run/sluice-probe")
+	return &ffcli.Command{Name: "upkeep", ShortHelp: "watch the box for drift from the good builds",
 		ShortUsage: "upkeep [-probes] [-root DIR]", FlagSet: set,
 		LongHelp: "Reads /opt/sluice, and asks the service manager. Raises a marker in /run/sluice-upkeep when something\n" +
-			"is missing, dead or changed: then `apply -repair` looks itself, and puts it back.",
+			"is missing, dead or changed: then `apply -repair` checks for itself, and repairs it.",
 		Exec: program.Alone(func(ctx context.Context) error {
 			user := layout.UserUpkeep
 			if *probes {

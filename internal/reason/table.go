@@ -9,8 +9,8 @@ var table = []Entry{
 	},
 	{
 		Code: Unseen, Actor: Nobody, Severity: Progress,
-		Means: "the box has not said yet that it knows of the promote",
-		Do:    "nothing: it looks for news by itself",
+		Means: "the box has not reported this promote yet",
+		Do:    "nothing: it checks for updates by itself",
 	},
 	{
 		Code: Spread, Actor: Nobody, Severity: Progress,
@@ -40,17 +40,17 @@ var table = []Entry{
 	{
 		Code: Trial, Actor: Nobody, Severity: Progress,
 		Means: "a new Sluice runs on the box, and has yet to prove that it can take an update",
-		Do:    "nothing. If it can't within an hour, the box goes back to the one before",
+		Do:    "nothing. If it can't within an hour, the box rolls back to the previous one",
 	},
 	{
 		Code: NewValues, Actor: Nobody, Severity: Progress,
-		Means: "other values are promoted for the component, and the box has not tried them yet",
+		Means: "new values are promoted for the component, and the box has not tried them yet",
 		Do:    "nothing: it restarts with them by itself",
 	},
 	{
 		Code: Leaving, Actor: Nobody, Severity: Progress,
 		Means: "the box does not follow the component any more, and removes it",
-		Do:    "nothing. If another component needs it, take that one away first",
+		Do:    "nothing. If another component needs it, remove that one first",
 	},
 	{
 		Code: Replacing, Actor: Nobody, Severity: Progress, Retry: RetryAlways,
@@ -91,13 +91,13 @@ var table = []Entry{
 	},
 	{
 		Code: BadGoodSet, Actor: Nobody, Severity: Obstacle, Retry: RetryAlways,
-		Means: "the build that the box would go back to is damaged, so it installs no other",
+		Means: "the current build is damaged, so rollback would be impossible and the box does not update",
 		Do: "nothing: the box downloads that build again. If its channel's history (ten releases) does not have " +
 			"it, roll back to it",
 	},
 	{
 		Code: Changed, Actor: Nobody, Severity: Remark,
-		Means: "the owner of the box has changed something, and it stays so",
+		Means: "the owner of the box has changed something, and the change is kept",
 		Do:    "nothing. To undo the change, run 'sluice sync COMPONENT' on the box",
 	},
 	{
@@ -113,7 +113,7 @@ var table = []Entry{
 	},
 	{
 		Code: Kept, Actor: Nobody, Severity: Remark,
-		Means: "the component was removed from the box, and this stays there",
+		Means: "the component was removed from the box, and what the reason names was left in place",
 		Do:    "nothing. If nobody needs it any more, remove it yourself",
 	},
 	{
@@ -154,12 +154,12 @@ var table = []Entry{
 	},
 	{
 		Code: Mutated, Actor: Author, Severity: Fault, Retry: RetryNever,
-		Means: "a version that the box knows came with other bytes",
+		Means: "a version that the box knows came with different content",
 		Do:    "release a new version; never reuse one",
 	},
 	{
 		Code: NoArtifact, Actor: Author, Severity: Fault, Retry: RetryNever,
-		Means: "the release has nothing for the box's platform, or there is no release to go back to",
+		Means: "the release has nothing for the box's platform, or there is no release to roll back to",
 		Do:    "release a bundle for that platform, too",
 	},
 	{
@@ -170,7 +170,7 @@ var table = []Entry{
 	},
 	{
 		Code: Looping, Actor: Author, Severity: Fault, Retry: RetryAlways,
-		Means: "a service of the good build ends again and again",
+		Means: "a service of the good build keeps exiting and restarting",
 		Do:    "read the reason, fix the cause, or roll back",
 	},
 	{
@@ -187,8 +187,8 @@ var table = []Entry{
 	},
 	{
 		Code: Values, Actor: Operator, Severity: Fault, Retry: RetryNever,
-		Means: "the release does not take the values that are promoted for this box, or does not work with them",
-		Do:    "correct them with 'sluice set'. Until then the box keeps the ones before",
+		Means: "the release rejects the values that are promoted for this box, or does not work with them",
+		Do:    "correct them with 'sluice set'. Until then the box keeps the previous values",
 	},
 	{
 		Code: NoPointer, Actor: Operator, Severity: Pause, Retry: RetryAlways,
@@ -278,12 +278,12 @@ var table = []Entry{
 	},
 	{
 		Code: Pipeline, Actor: Owner, Severity: Fault, Retry: RetryAlways,
-		Means: "one of Sluice's own programs can't start or go on, so the box may take no update",
+		Means: "one of Sluice's own programs can't start or continue, so the box may be unable to update",
 		Do:    "run 'systemctl status' on the box for the unit that the reason names, and fix the cause",
 	},
 	{
 		Code: Unprobed, Actor: Owner, Severity: Fault, Retry: RetryAlways,
-		Means: "the probes of a service are not being asked, so it may hang unseen",
+		Means: "the probes of a service are not running, so a hang would go unnoticed",
 		Do:    "read journalctl -u 'sluice-*' on the box",
 	},
 	{
@@ -313,7 +313,7 @@ var table = []Entry{
 	},
 	{
 		Code: Drifted, Actor: Owner, Severity: Fault, Retry: RetryAlways,
-		Means: "something that the good build made is missing or damaged, and the box could not put it back yet",
+		Means: "part of the good build is missing or damaged, and the box could not repair it yet",
 		Do:    "read the reason, and the log of 'sluice-repair@*' on the box",
 	},
 	{
@@ -328,18 +328,17 @@ var table = []Entry{
 	},
 	{
 		Code: Clock, Actor: Owner, Severity: Fault,
-		Means: "the box's clock is more than five minutes off, which may be the cause of all else that is wrong " +
-			"there",
-		Do: "set the clock of the box",
+		Means: "the box's clock is more than five minutes off, which may be the cause of its other problems",
+		Do:    "set the clock of the box",
 	},
 	{
 		Code: Twin, Actor: Owner, Severity: Fault,
-		Means: "two machines report under one name, so nobody can tell which of them runs what",
+		Means: "two machines report under one name, so their reports can't be told apart",
 		Do:    "enroll one of them again, with another -label",
 	},
 	{
 		Code: BadHint, Actor: Owner, Severity: Fault, Retry: RetryAlways,
-		Means: "the file in which verify asks root for something can't be used. This is only logged: anybody could " +
+		Means: "verify's request to root (requested.json) is invalid. This is only logged: anybody could " +
 			"have written it",
 		Do: "find out who writes to /data/sluice on the box",
 	},
@@ -360,7 +359,7 @@ var table = []Entry{
 	},
 	{
 		Code: Data, Actor: Owner, Severity: Obstacle, Retry: RetryLimited,
-		Means: "the data of the component's services can't be copied, or there is no copy of it to go back to",
+		Means: "the data of the component's services can't be copied, or there is no copy of it to restore",
 		Do:    "read the reason: it names what is in the way",
 	},
 	{
@@ -372,6 +371,6 @@ var table = []Entry{
 	{
 		Code: Unproved, Actor: Owner, Severity: Remark,
 		Means: "the new build runs, but one of its probes already failed before the update",
-		Do:    "check what the probe asks for: the reason names it",
+		Do:    "check the probe's target: the reason names it",
 	},
 }

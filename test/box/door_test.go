@@ -227,7 +227,7 @@ func TestBehindADoor(t *testing.T) {
 	}
 	must[struct{}](t)(struct{}{}, Until(ctx, "the operator to hear why", RollTime, func() (bool, error) {
 		out := o.sluice("status", "-store", o.bucket)
-		return strings.Contains(out, "rolled-back") && strings.Contains(out, "does not hear its store"), nil
+		return strings.Contains(out, "rolled-back") && strings.Contains(out, "store was unreachable"), nil
 	}))
 	if routes := must[string](t)(f.Exec(ctx, "cat", "/proc/net/route")); strings.Count(routes, "\n") != 2 {
 		t.Errorf("it has other ways out: %s", routes)

@@ -221,7 +221,7 @@ func TestTrialIsPutBack(t *testing.T) {
 	f.ageTrial(t)
 	must[bool](t)(true, f.healTrial(t, "sluice-heal.service"))
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
-	if r.Reason.Code() != reason.Gate || !strings.Contains(string(r.Reason), "did not bring a request to its end") {
+	if r.Reason.Code() != reason.Gate || !strings.Contains(string(r.Reason), "did not complete a request") {
 		t.Errorf("the reason is %s", r.Reason)
 	}
 	f.onePipeline(t, builtVersion(t), "1")
@@ -265,7 +265,7 @@ func TestBrokenUnitsOfAPipeline(t *testing.T) {
 					out, err := f.Exec(ctx, "systemctl", "is-failed", "sluice-apply@sluice.service")
 					// Heal, which comes by its timers, has the manager forget the failure.
 					log, _ := f.Exec(ctx, "journalctl", "-q", "-o", "cat")
-					failed := strings.TrimSpace(out) == "failed" || strings.Contains(log, version+" is on trial, and can't do")
+					failed := strings.TrimSpace(out) == "failed" || strings.Contains(log, version+" is on trial, and can't")
 					return trial.Proved && failed, err
 				}))
 			}

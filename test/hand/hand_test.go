@@ -1011,7 +1011,7 @@ func TestDamagedGoodSetIsBroughtAgain(t *testing.T) {
 			w.unchanged(func() {
 				w.step("fetch once", 0, "")
 				w.step("verify", 0, "")
-				w.step("stage", 0, "whole again")
+				w.step("stage", 0, "set is repaired")
 			}, "edge", "edge.service", "manifest.json", "drift.json")
 			if _, err := record.CheckSet(w.state().Set("1"), applied.ManifestSHA256); err != nil {
 				t.Error(err)
@@ -1039,7 +1039,7 @@ func TestHealedByItself(t *testing.T) {
 	w.step("apply -repair", 0, "damaged")
 	w.step("fetch once", 0, "asking")
 	w.step("verify", 0, "")
-	w.step("stage", 0, "whole again")
+	w.step("stage", 0, "set is repaired")
 	w.step("apply -repair", 0, "")
 	if _, err := record.CheckSet(w.state().Set("1"), mustApplied(w).ManifestSHA256); err != nil {
 		t.Error(err)

@@ -242,7 +242,7 @@ func TestWhatNoLongerCountsIsNotApplied(t *testing.T) {
 		[]string{"remove", w.own() + ".pub"})
 	w.ok("sluice", "update", "-key", alice+".key", "-file", one, "-yes", "-replace")
 	stage()
-	w.step("apply", 69, "don't count any more")
+	w.step("apply", 69, "are no longer trusted")
 	if w.running() != "1" {
 		t.Errorf("runs %s", w.running())
 	}

@@ -54,7 +54,7 @@ func TestBoxQuotesTheProber(t *testing.T) {
 	}{
 		"it fails": {contract.ProbeFailing, 0, "to do: look at a probe of edge, which is down\n"},
 		"it is old": {contract.ProbePassing, record.ProbeReportLife,
-			"to do: see why nobody asks the probes of edge: systemctl status sluice-probe.service\n"},
+			"to do: see why the probes of edge don't run: systemctl status sluice-probe.service\n"},
 	} {
 		applied := record.Optional[contract.Applied](state, layout.Applied)
 		applied.At = contract.At(time.Now().Add(-time.Hour))

@@ -71,7 +71,7 @@ func (r *roll) adopt(ctx context.Context) error {
 	r.journal.Good = &contract.Build{Tuple: contract.Tuple{Channel: r.conf.Channel, Version: m.Version},
 		ManifestSHA256: contract.Sum(data)}
 	r.good = r.built(m, r.journal.Good)
-	r.Log.Info("taking over what was put here by hand", "component", r.State.Name, "paths",
+	r.Log.Info("adopting files that were installed by hand", "component", r.State.Name, "paths",
 		strings.Join(r.conf.Adopt, " "))
 	return nil
 }
@@ -128,8 +128,9 @@ func (r *roll) takeOver(ctx context.Context, partial string) (contract.Manifest,
 func (r *roll) handMade(at string) ([]byte, fs.FileMode, error) {
 	folder, err := intake.OnlyRoots(r.State.Root, path.Dir(at))
 	if errors.Is(err, intake.ErrRejected) {
-		return nil, 0, outcome.Refuse(reason.ForeignFile, "SLUICE_ADOPT lists %q, and what others can change can't be "+
-			"taken over (%w). Read the file. If it is what you want, put a copy where only root can write, and list that",
+		return nil, 0, outcome.Refuse(reason.ForeignFile, "SLUICE_ADOPT lists %q, but a file that other users can "+
+			"change can't be taken over (%w). Read the file. If it is what you want, put a copy where only root can write, "+
+			"and list that",
 			at, err)
 	}
 	if err != nil {
@@ -147,11 +148,11 @@ func (r *roll) handMade(at string) ([]byte, fs.FileMode, error) {
 	switch {
 	case !st.Mode().IsRegular():
 		return nil, 0, outcome.Refuse(reason.ForeignFile,
-			"SLUICE_ADOPT lists %q, which is no regular file: put the file itself there", at)
+			"SLUICE_ADOPT lists %q, which is not a regular file: put the file itself there", at)
 	case owner.Uid != uint32(os.Geteuid()) || owner.Gid != uint32(os.Getegid()):
 		return nil, 0, outcome.Refuse(reason.ForeignFile,
-			"SLUICE_ADOPT lists %q, which belongs to %d:%d, and not to root. Read it. If it is what you want, put a copy of "+
-				"root's there", at, owner.Uid, owner.Gid)
+			"SLUICE_ADOPT lists %q, which belongs to %d:%d, and not to root. Read it. If it is what you want, "+
+				"replace it with a copy that root owns", at, owner.Uid, owner.Gid)
 	case st.Mode()&(fs.ModeSetuid|fs.ModeSetgid|fs.ModeSticky) != 0 || st.Mode().Perm()&0o022 != 0 ||
 		st.Mode().Perm()&0o400 == 0:
 		return nil, 0, outcome.Refuse(reason.ForeignFile,
@@ -222,7 +223,7 @@ func (r *roll) takeOverUnit(ctx context.Context, m *contract.Manifest, at string
 		}
 	default:
 		return outcome.Refuse(reason.ForeignFile,
-			"SLUICE_ADOPT lists %q, which is %s: only what is enabled or disabled can be put back", at, u.UnitFileState)
+			"SLUICE_ADOPT lists %q, which is %s: only an enabled or disabled unit can be restored", at, u.UnitFileState)
 	}
 	if path.Ext(name) == ".service" && u.Wanted() {
 		m.Units.Restart = append(m.Units.Restart, contract.Restart{Unit: name})

@@ -137,14 +137,14 @@ func TestAdoptRefuses(t *testing.T) {
 		"a link": {func(b *testbox) {
 			b.must(os.Remove(b.root.Join(unit)))
 			b.must(os.Symlink("/x", b.root.Join(unit)))
-		}, "no regular file"},
-		"a folder":   {func(b *testbox) { b.adopts(unit, "/usr/local") }, "no regular file"},
+		}, "not a regular file"},
+		"a folder":   {func(b *testbox) { b.adopts(unit, "/usr/local") }, "not a regular file"},
 		"anybody's":  {func(b *testbox) { b.must(os.Chmod(b.root.Join(unit), 0o666)) }, "only its owner"},
-		"somebody's": {func(b *testbox) { b.must(os.Chown(b.root.Join(unit), 1, 1)) }, "put a copy of root's there"},
+		"somebody's": {func(b *testbox) { b.must(os.Chown(b.root.Join(unit), 1, 1)) }, "a copy that root owns"},
 		"in somebody's folder": {func(b *testbox) { b.must(os.Chown(b.root.Join("/usr/local"), 1, 1)) },
 			`"/usr/local" belongs to uid 1`},
 		"in anybody's folder": {func(b *testbox) { b.must(os.Chmod(b.root.Join("/usr/local"), 0o775)) },
-			`others than root can write to "/usr/local"`},
+			`other than root can write to "/usr/local"`},
 		"no [Install]": {func(b *testbox) {
 			b.must(os.WriteFile(b.root.Join(unit), []byte("[Service]\nExecStart=/x\n"), 0o644))
 		}, "[Install]"},

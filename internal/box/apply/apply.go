@@ -241,8 +241,8 @@ func (a *Applier) outdated(staged *contract.Staged) (string, error) {
 	}
 	target := contract.Target{Component: a.State.Name, Channel: staged.Channel}
 	if !set.Counts(target, staged.Vouched) {
-		return "", outcome.Defer(reason.BadSignature, "the keys that signed the promote of %s don't count any more, by "+
-			"trust document %d", staged.Version, set.Number)
+		return "", outcome.Defer(reason.BadSignature, "the keys that signed the promote of %s are no longer trusted, "+
+			"as of trust document %d", staged.Version, set.Number)
 	}
 	// It may have waited here for weeks.
 	now := decide.Now(a.Now(), time.Time{}, set.Times(a.State.Name, in.Seen)...)

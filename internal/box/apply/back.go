@@ -23,7 +23,7 @@ import (
 func (r *roll) back(ctx context.Context, why error) error {
 	if ctx.Err() != nil {
 		// Told to stop, at shutdown or by hand. The journal says what to do.
-		return fmt.Errorf("stopped in the middle of a roll, recover puts the good build back: %w", ctx.Err())
+		return fmt.Errorf("stopped in the middle of a roll, recover will restore the good build: %w", ctx.Err())
 	}
 	r.journal.Reason = contract.Clip(outcome.ReasonOf(why, reason.Converge).Text())
 	r.hear(why)
@@ -39,7 +39,7 @@ func (r *roll) revert(ctx context.Context) error {
 	failedBefore := len(r.revived()) > 0
 	r.reviveFailed(ctx) // also what the new build has taken down without restarting it
 	if err := r.enter(Reverting); err != nil {
-		r.report(fmt.Errorf("%w, ignoring: the earlier phase says back as well", err))
+		r.report(fmt.Errorf("%w, ignoring: the earlier phase also leads to a rollback", err))
 	}
 	r.Log.Warn("going back", "component", r.State.Name, "from", r.journal.Target.Version, "reason", r.journal.Reason)
 	k := r.maker()
@@ -59,7 +59,7 @@ func (r *roll) revert(ctx context.Context) error {
 	// That the good build does not pass either keeps nothing from being armed.
 	reports = append(reports, move.Finish(ctx, walk)...)
 	if ctx.Err() != nil {
-		return fmt.Errorf("stopped while going back, recover goes on: %w", ctx.Err())
+		return fmt.Errorf("stopped during the rollback, recover will continue it: %w", ctx.Err())
 	}
 	if err := graph.Err(reports); err != nil {
 		return fmt.Errorf("going back from %s: %w: the journal stays, run `%s`", r.journal.Target.Version, err,
@@ -73,7 +73,7 @@ func (r *roll) revert(ctx context.Context) error {
 	}
 	if code := outcome.CodeOf(gateErr); code == reason.Interrupted || code == reason.Dependency {
 		// The good build is there. That it is not up is neither build's fault.
-		r.also("the good build could not be judged: %s", gateErr)
+		r.also("the health of the good build could not be checked: %s", gateErr)
 		gateErr = nil
 	}
 	if gateErr != nil {

@@ -155,10 +155,10 @@ func (r *roll) aside(arming error) reason.Text {
 	all = append(all, r.packaged(r.target.Manifest)...)
 	for _, at := range r.unread() {
 		all = append(all, reason.Of(reason.Unread,
-			"this box has another %s than the release, and the service reads that of the release", at))
+			"this box's %s differs from the release's, and the service reads the release's", at))
 	}
 	for _, p := range r.journal.Failing {
-		unproved := reason.Of(reason.Unproved, "probe %s failed before the roll too, so it decided nothing", p)
+		unproved := reason.Of(reason.Unproved, "probe %s failed before the roll too, so the gate ignored it", p)
 		if r.target.Manifest.Ships(p) {
 			unproved = reason.Of(reason.Unproved, "%s is started by another program, as a drop-in on this box says", p)
 		}

@@ -116,7 +116,7 @@ func (r *roll) beginCopies(ctx context.Context, folders []backup.Folder, inner [
 	for _, f := range folders {
 		copied := contract.Copy{Folder: f.Path(), Inode: f.Inode()}
 		if copied.Inode == 0 {
-			return worldly{reason.Data, fmt.Errorf("the copy of %q has gone before it was whole", f.Path())}
+			return worldly{reason.Data, fmt.Errorf("the copy of %q disappeared before it was complete", f.Path())}
 		}
 		r.journal.Data = append(r.journal.Data, copied)
 	}

@@ -177,7 +177,7 @@ func (r *roll) refuseShared(folders []string) error {
 			if name, leaves := leaving[users[at]]; leaves {
 				return outcome.Defer(reason.Replacing, "%s uses %q, and has to be removed first", name, f)
 			}
-			return outcome.Refuse(reason.ForeignFile, "%q can't go back with %s, because %s uses it, too: give each a "+
+			return outcome.Refuse(reason.ForeignFile, "%q can't be rolled back with %s, because %s uses it, too: give each a "+
 				"folder of its own", f, r.State.Name, users[at])
 		}
 	}

@@ -243,10 +243,10 @@ func TestDataThatCantBeKept(t *testing.T) {
 		"a file in its place": {func(b *testbox) {
 			b.must(os.Rename(b.root.Join(owned), b.root.Join(owned+"-old")))
 			b.must(os.WriteFile(b.root.Join(owned), nil, 0o644))
-		}, outcome.Deferred, reason.Data, `"/var/lib/edge" is no folder`},
+		}, outcome.Deferred, reason.Data, `"/var/lib/edge" is not a folder`},
 		"others can change what is above it": {func(b *testbox) {
 			b.must(os.Chmod(b.root.Join("/var/lib"), 0o777))
-		}, outcome.Deferred, reason.Data, `others than root can write to "/var/lib"`},
+		}, outcome.Deferred, reason.Data, `other than root can write to "/var/lib"`},
 		"somebody else uses it": {func(b *testbox) {
 			b.must(os.WriteFile(b.root.Join("/etc/systemd/system/other.service"),
 				[]byte("[Service]\nStateDirectory=edge\n"), 0o644))

@@ -149,7 +149,7 @@ func (r *roll) keepDrift(target string, want contract.File) error {
 		return nil
 	}
 	aside, err := node.SetAside(r.State.Disk, at)
-	r.Log.Warn(fmt.Sprintf("%q was changed on this box; what it was is kept as %q", target, aside), "component",
+	r.Log.Warn(fmt.Sprintf("%q was changed on this box; the changed file is kept as %q", target, aside), "component",
 		r.State.Name)
 	return err
 }

@@ -264,8 +264,8 @@ func (j *judge) soak(ctx context.Context, window time.Duration, wake <-chan stru
 			// A oneshot may have its next turn meanwhile; how that ends counts as ever.
 			if is, known := units[name]; known && was.Type != "oneshot" && !sameLife(was, is) && !(idle(was) || idle(is)) {
 				if stopped(was, is) {
-					return outcome.Rollback(reason.Interrupted, "%s was stopped or restarted while it was judged, "+
-						"by somebody or with a unit that it needs", name)
+					return outcome.Rollback(reason.Interrupted, "%s was stopped or restarted during its health check, "+
+						"by hand or with a unit that it needs", name)
 				}
 				return outcome.Rollback(reason.Soak, "%w", j.logged(ctx, was, "%s did not stay up: %s", name,
 					j.died(ctx, is).Ended()))

@@ -35,12 +35,12 @@ func Folders(ctx context.Context, root layout.Root, manager systemd.Manager, log
 		for _, row := range layout.Folders() {
 			wrong, err := intake.Mend(root, row, string(name))
 			if err != nil {
-				errs = append(errs, fmt.Errorf("putting right %q: %w", root.Path(row.Place, string(name)), err))
+				errs = append(errs, fmt.Errorf("repairing %q: %w", root.Path(row.Place, string(name)), err))
 			}
 			if wrong == "" {
 				continue
 			}
-			log.Warn("a folder was not as it has to be: put right", "folder", root.Path(row.Place, string(name)), "was", wrong)
+			log.Warn("repaired a folder", "folder", root.Path(row.Place, string(name)), "was", wrong)
 			if row.Place == layout.Data {
 				errs = append(errs, Restart(ctx, manager, FetchService))
 			}
@@ -183,7 +183,7 @@ func (a *Applier) resume(ctx context.Context) error {
 	if tries > 0 && systemd.Since(u.Left) < decide.Backoff(tries) {
 		return nil
 	}
-	a.Log.Warn("a roll is open and nobody is at work on it: starting its recovery", "component", a.State.Name,
+	a.Log.Warn("a roll is open and no process is working on it: starting its recovery", "component", a.State.Name,
 		"tries", tries)
 	return a.Manager.Queue(ctx, unit)
 }
@@ -220,7 +220,8 @@ func (a *Applier) rearm(ctx context.Context) error {
 		if u.Active() {
 			continue
 		}
-		a.Log.Warn("a path unit does not watch: starting it", "component", a.State.Name, "unit", path, "state", u.ActiveState)
+		a.Log.Warn("a path unit is not watching: starting it", "component", a.State.Name, "unit", path,
+			"state", u.ActiveState)
 		// says nothing if it is not loaded
 		_ = a.Manager.ResetFailed(ctx, step.Service(string(a.State.Name)))
 		_ = a.Manager.ResetFailed(ctx, path)

@@ -46,7 +46,7 @@ func (j *judge) hears(ctx context.Context, window time.Duration) error {
 			err = errors.New("there was no answer")
 		}
 		return outcome.Rollback(codeOf(err, reason.Store),
-			"with this build the box does not hear its store, not within %s: %w", window, err)
+			"the store was unreachable for %s with the new build: %w", window, err)
 	}
 }
 
@@ -61,7 +61,7 @@ func (r *roll) acquit(ctx context.Context) {
 		return
 	}
 	if err := r.newJudge(r.good).hears(ctx, hearsAgain); err == nil {
-		r.journal.Reason = contract.Clip(reason.Of(reason.Gate, "%s. Without it, it does", why.Detail).Text())
+		r.journal.Reason = contract.Clip(reason.Of(reason.Gate, "%s. It is reachable after the rollback", why.Detail).Text())
 	}
 }
 

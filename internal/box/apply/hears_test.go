@@ -74,7 +74,7 @@ func TestHearsItsStore(t *testing.T) {
 			r := b.ended(two, c.want, reason.Store)
 			b.runs("1")
 			if outcome.Terminal(r.Outcome, r.Reason.Code(), r.Attempt) ||
-				!strings.Contains(string(r.Reason), "does not hear its store") {
+				!strings.Contains(string(r.Reason), "store was unreachable") {
 				t.Errorf("%+v", r)
 			}
 			b.must(b.applier().Heal(t.Context(), false))

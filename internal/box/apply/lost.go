@@ -16,7 +16,8 @@ const fullHealService = "sluice-heal.service"
 
 // askForHeal has heal run now, and not within the hour. A repair can't make the folders: it may not give files away.
 func (a *Applier) askForHeal(ctx context.Context) error {
-	a.Log.Warn("part of root's folder of the component is lost: starting "+fullHealService, "component", a.State.Name)
+	a.Log.Warn("part of the component's folder in /opt/sluice is missing: starting "+fullHealService,
+		"component", a.State.Name)
 	return a.Manager.Queue(ctx, fullHealService)
 }
 

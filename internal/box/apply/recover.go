@@ -101,7 +101,7 @@ func (r *roll) reopen() error {
 		if damaged != nil {
 			return err
 		}
-		r.report(fmt.Errorf("%w, ignoring: the earlier one says what to do as well", err))
+		r.report(fmt.Errorf("%w, ignoring: the earlier phase leads to the same recovery", err))
 	}
 	if r.journal.Phase == Removed { // its set may be gone
 		return nil
@@ -119,7 +119,7 @@ func (r *roll) reopen() error {
 	r.good = r.read(r.journal.Good)
 	if r.good.None() && Recovery(r.journal.Phase) == Back {
 		// stage makes it again, out of the store, while the journal is open.
-		err := fmt.Errorf("the good set %s of %s can't be read, so nothing can be put back until it has been fetched again",
+		err := fmt.Errorf("the good set %s of %s can't be read, so nothing can be restored until it has been fetched again",
 			r.journal.Good.Version, r.State.Name)
 		return errors.Join(err, r.State.NoteDamage(r.journal.Good.Version, err, contract.At(r.Now())))
 	}
@@ -164,7 +164,7 @@ func (r *roll) read(b *contract.Build) node.Build {
 	set := r.State.Set(b.Version)
 	m, digest, err := record.Manifest(set)
 	if err != nil || digest != b.ManifestSHA256 {
-		r.report(fmt.Errorf("set %q is damaged (%v): what only it names stays", set, err))
+		r.report(fmt.Errorf("set %q is damaged (%v): files that only it lists are left in place", set, err))
 		return node.Build{}
 	}
 	return r.built(m, b)

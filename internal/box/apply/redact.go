@@ -27,7 +27,7 @@ func (a *Applier) redact(text string) (string, error) {
 	for _, file := range files {
 		value, err := durable.ReadFile(file, contract.MaxSecret)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the roll of another component may remove one
-			return "", fmt.Errorf("secrets can't be taken out of it: %w", err)
+			return "", fmt.Errorf("secrets can't be redacted from it: %w", err)
 		}
 		redactor.Add(value)
 	}

@@ -72,7 +72,7 @@ func (a *Applier) remove(ctx context.Context, _ *durable.Lock) error {
 	}
 	switch {
 	case err != nil && !a.Leaving:
-		return outcome.Defer(reason.BadGoodSet, "nobody can tell what %s has put on this box: promote it here once more, "+
+		return outcome.Defer(reason.BadGoodSet, "can't tell what %s installed on this box: promote it here once more, "+
 			"so that its set is made again: %w", a.State.Name, err)
 	case err != nil: // nobody will make it again
 		a.report(fmt.Errorf("what %s has put on this box stays there: %w", a.State.Name, err))
@@ -132,7 +132,7 @@ func (r *roll) findBefore() error {
 	}
 	for _, f := range m.Files {
 		if other, taken := others[node.Target(f.Path)]; taken {
-			r.Log.Warn("what was here before Sluice does not come back", "component", r.State.Name, "file", f.Path,
+			r.Log.Warn("the files from before Sluice can't be restored", "component", r.State.Name, "file", f.Path,
 				"belongs to", other)
 			return nil
 		}
@@ -146,7 +146,7 @@ func (r *roll) findBefore() error {
 // takeAway removes all that the build has made outside of root's state.
 func (r *roll) takeAway(ctx context.Context) error {
 	if r.target.None() && !r.Leaving {
-		return fmt.Errorf("the set %s of %s can't be read any more, so nobody can tell what it has put on this box: remove "+
+		return fmt.Errorf("the set %s of %s can't be read any more, so it is unknown what it installed on this box: remove "+
 			"that, and then %q", r.journal.Target.Version, r.State.Name, r.State.Path(layout.Journal))
 	}
 	r.Log.Warn("removing", "component", r.State.Name, "version", r.journal.Target.Version)
@@ -235,7 +235,7 @@ func (r *roll) stays(k node.Maker) reason.Text {
 		if len(k.Left) > 0 && r.State.Path(layout.Edited) == filepath.Join(r.State.Path(layout.OptOf), name) {
 			continue // it has been named
 		}
-		said = append(said, "what somebody has changed, in "+
+		said = append(said, "locally changed files, in "+
 			filepath.Join(layout.Root("/").Path(layout.OptOf, string(r.State.Name)), name))
 	}
 	for _, u := range slices.Sorted(maps.Keys(k.Jobs)) {

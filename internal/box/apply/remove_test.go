@@ -99,7 +99,7 @@ func TestRemoval(t *testing.T) {
 	if err := b.removed(r); err != nil {
 		t.Error(err)
 	}
-	want := "kept: its data, in /var/lib/edge, /srv/edge; what somebody has changed, in /opt/sluice/edge/edited"
+	want := "kept: its data, in /var/lib/edge, /srv/edge; locally changed files, in /opt/sluice/edge/edited"
 	if string(r.Reason) != want || !exists(edited) {
 		t.Errorf("it says %q, not %q", r.Reason, want)
 	}

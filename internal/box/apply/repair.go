@@ -75,7 +75,7 @@ func (a *Applier) look(ctx context.Context, force bool) (worked bool, _ error) {
 		return false, err
 	}
 	if force && config.Held(a.State.Root, a.State.Name) {
-		return false, outcome.Defer(reason.Held, "nothing of %s is put back: run 'sluice resume' first", a.State.Name)
+		return false, outcome.Defer(reason.Held, "%s is not repaired: run 'sluice resume' first", a.State.Name)
 	}
 	if a.State.Open() {
 		if force {
@@ -91,7 +91,7 @@ func (a *Applier) keep(ctx context.Context, applied contract.Applied, force bool
 	set := a.State.Set(applied.Version)
 	m, damage := record.CheckSet(set, applied.ManifestSHA256)
 	if damage != nil {
-		a.report(fmt.Errorf("the good set is damaged, and fetch brings %s again: %w", applied.Version, damage))
+		a.report(fmt.Errorf("the good set is damaged, and fetch will download %s again: %w", applied.Version, damage))
 	}
 	if m.Component != a.State.Name { // it can't be read, or is not the signed one
 		err := a.State.NoteDrift(applied, damage, nil, contract.At(a.Now()))
@@ -145,7 +145,7 @@ func (a *Applier) keep(ctx context.Context, applied contract.Applied, force bool
 			failing = append(failing, r.Ref)
 		}
 		if r.State != contract.NodeUp && r.State != was[graph.Ref(r.Ref)].State {
-			a.Log.Warn("not as the good build made it", "component", a.State.Name, "ref", r.Ref, "state", r.State, "text",
+			a.Log.Warn("drifted from the good build", "component", a.State.Name, "ref", r.Ref, "state", r.State, "text",
 				r.Text)
 		}
 	}

@@ -105,12 +105,13 @@ func (r *roll) holdsUp(other leaver) error {
 // woken: if it has waited for a window or a hold, heal would think of it only within the hour.
 func (r *roll) replacing(other leaver, what string) error {
 	if why := r.holdsUp(other); why != nil {
-		return outcome.Defer(reason.Replacing, "%s is to go first, with %s, and can't yet: %s", other.Name, what, why)
+		return outcome.Defer(reason.Replacing, "%s must be removed first, with %s, and can't be yet: %s",
+			other.Name, what, why)
 	}
 	if !other.Open() {
 		r.wake(other.State)
 	}
-	return outcome.Defer(reason.Replacing, "%s goes first, with %s", other.Name, what)
+	return outcome.Defer(reason.Replacing, "%s is removed first, with %s", other.Name, what)
 }
 
 // wakeOthers has apply look at every other component of the operator's. It wakes also those that have no result which
@@ -130,6 +131,6 @@ func (a *Applier) wakeOthers() {
 func (a *Applier) wake(other record.State) {
 	// Without a folder for its marker, it has nothing staged either.
 	if err := intake.Raise(other.Path(layout.Staged)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		a.report(fmt.Errorf("waking %s: %w, ignoring: heal does it in its own time", other.Name, err))
+		a.report(fmt.Errorf("waking %s: %w, ignoring: heal will do it later", other.Name, err))
 	}
 }

@@ -46,7 +46,7 @@ func (a *Applier) endRepromote(ctx context.Context, lock *durable.Lock) error {
 // giveUp ends a roll that only restarts and has not brought the services up. There is no other build to go back to, and
 // no result is to outlast the trouble: the heartbeat tells of the services for as long as they are down.
 func (r *roll) giveUp(why error) error {
-	r.report(fmt.Errorf("restarting what had failed has not helped: %w", why))
+	r.report(fmt.Errorf("restarting the failed services did not help: %w", why))
 	if err := r.maker().Settle(); err != nil {
 		return err
 	}

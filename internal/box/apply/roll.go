@@ -100,7 +100,8 @@ func (r *roll) prepare(ctx context.Context, b contract.Build) error {
 			if nerr := r.State.NoteDamage(good.Version, err, contract.At(r.Now())); nerr != nil {
 				r.report(nerr)
 			}
-			return outcome.Defer(reason.BadGoodSet, "a build that can't be gone back to is not left: %w", err)
+			return outcome.Defer(reason.BadGoodSet,
+				"not updating, because the current build is damaged and rollback would be impossible: %w", err)
 		}
 		r.journal.Good = good
 	}
@@ -249,7 +250,7 @@ func (r *roll) forward(ctx context.Context) (remarks reason.Text, err error) {
 
 // errDecided goes with what failed when it was no more for this run to choose
 // between forward and back.
-var errDecided = errors.New("the journal stays, and says where recovery goes")
+var errDecided = errors.New("the journal is kept, and recovery will continue from it")
 
 // armed says what became of arming, which goes back no more: what failed is a
 // reason to be recorded with the build that stays. But a disk or a manager that
@@ -358,7 +359,7 @@ func (r *roll) close(now contract.Build) error {
 		r.Log.Warn(fmt.Sprintf("pruning sets: %s, ignoring", err), "component", r.State.Name)
 	}
 	if err := r.dropWayBack(); err != nil {
-		r.Log.Warn(fmt.Sprintf("removing what was kept for going back: %s, ignoring", err), "component", r.State.Name)
+		r.Log.Warn(fmt.Sprintf("removing the files kept for a rollback: %s, ignoring", err), "component", r.State.Name)
 	}
 	return r.State.Disk.Remove(r.State.Path(layout.Journal))
 }

@@ -126,7 +126,7 @@ func (r *rehearsal) play(ctx context.Context) error {
 		{"a first install", "1", "exit 0", outcome.Applied, "", "1"},
 		{"a roll forward", "2", "exit 0", outcome.Applied, "", "2"},
 		{"a gate that fails", "3", "exit 1", outcome.RolledBack, reason.Gate, "2"},
-		{"a roll that is cut", "4", "kill -9 $PPID", outcome.RolledBack, reason.Interrupted, "2"},
+		{"an interrupted roll", "4", "kill -9 $PPID", outcome.RolledBack, reason.Interrupted, "2"},
 		{"a roll back", "1", "exit 0", outcome.Applied, "", "1"},
 	} {
 		r.status("self-test: %s", s.what)
@@ -154,14 +154,14 @@ func (r *rehearsal) one(ctx context.Context, s scene) error {
 		return err
 	}
 	if s.ends != outcome.Applied && err == nil {
-		return errors.New("apply says that all is well")
+		return errors.New("apply reported success")
 	}
 	if r.state.Open() {
 		if err := r.run(ctx, "recover"); err != nil {
 			return err
 		}
 	} else if s.word == reason.Interrupted {
-		return errors.New("it was cut, and left no journal")
+		return errors.New("it was interrupted, and left no journal")
 	}
 	result := record.Optional[contract.Result](r.state, layout.Result)
 	if result == nil || !result.Tuple.Equal(build.Tuple) || result.Outcome != s.ends || result.Reason.Code() != s.word {

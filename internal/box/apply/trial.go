@@ -95,7 +95,7 @@ func (r *roll) beginTrial(ctx context.Context) error {
 		return nil // heal starts it, soon after boot
 	}
 	if err := r.Manager.Start(ctx, trialTimer); err != nil {
-		r.report(fmt.Errorf("%w, ignoring: heal does it in its own time", err))
+		r.report(fmt.Errorf("%w, ignoring: heal will do it later", err))
 	}
 	return nil
 }
@@ -113,11 +113,11 @@ func (a *Applier) endTrial(ctx context.Context) error {
 	for _, p := range []layout.Place{layout.SystemdUnits, layout.Sysusers, layout.Tmpfiles} {
 		probe := filepath.Join(a.State.Path(p), ".sluice-trial")
 		if err := errors.Join(a.State.Disk.WriteFile(probe, nil, 0o600), a.State.Disk.Remove(probe)); err != nil {
-			return fmt.Errorf("%s is on trial, and can't do what a roll does: %w", trial.Version, err)
+			return fmt.Errorf("%s is on trial, and can't carry out a roll: %w", trial.Version, err)
 		}
 	}
 	if _, err := a.Manager.Unit(ctx, bootService); err != nil {
-		return fmt.Errorf("%s is on trial, and can't do what a roll does: %w", trial.Version, err)
+		return fmt.Errorf("%s is on trial, and can't carry out a roll: %w", trial.Version, err)
 	}
 	a.Log.Info("the new pipeline has proved itself", "component", a.State.Name, "version", trial.Version)
 	return a.State.EndTrial()
@@ -226,13 +226,13 @@ func (a *Applier) putBack(trial contract.Trial) error {
 		_, err = record.CheckSet(a.State.Set(trial.Prior), digest)
 	}
 	if err != nil {
-		return fmt.Errorf("%s did not prove itself, and %s can't be gone back to: %w", trial.Version, trial.Prior, err)
+		return fmt.Errorf("%s did not prove itself, and rollback to %s is impossible: %w", trial.Version, trial.Prior, err)
 	}
 	good := contract.Build{Tuple: contract.Tuple{Channel: applied.Channel, Version: trial.Prior,
 		PromotedAt: trial.PromotedAt}, ManifestSHA256: digest}
 	j := contract.Journal{Schema: contract.One, ID: rand.Text(), Component: a.State.Name, Phase: Reverting,
 		Target: applied.Build, Good: &good, WasActive: []string{},
-		Reason: reason.Of(reason.Gate, "the new pipeline did not bring a request to its end within %s",
+		Reason: reason.Of(reason.Gate, "the new pipeline did not complete a request within %s",
 			trialLimit).Text(),
 		StartedAt: contract.At(a.Now()), Worker: record.Worker()}
 	for _, r := range m.Units.Restart {

@@ -98,7 +98,7 @@ func TestSelfTestIsInTheGate(t *testing.T) {
 		out  systemd.Output
 		says string
 	}{
-		"says no": {systemd.Output{Status: 1, Text: "a gate that fails: apply says that all is well"},
+		"says no": {systemd.Output{Status: 1, Text: "a gate that fails: apply reported success"},
 			"exit status 1: a gate that fails"},
 		"hangs": {systemd.Output{Status: -1, Ended: "it did not end in 1m30s"}, "did not end"},
 	} {
@@ -207,7 +207,7 @@ func TestTrialThatTakesTooLong(t *testing.T) {
 	b.onTrial(trialLimit + time.Second)
 	b.must(os.WriteFile(filepath.Join(b.state.Set("1"), "bin/edge"), []byte("#!other"), 0o755))
 	if err := b.applier().Heal(context.Background(), false); err == nil ||
-		!strings.Contains(err.Error(), "can't be gone back to") || b.state.Open() {
+		!strings.Contains(err.Error(), "is impossible") || b.state.Open() {
 		t.Error(err)
 	}
 	b.runs("2")
@@ -270,7 +270,7 @@ func TestTrialEndsInApply(t *testing.T) {
 		return nil
 	}
 	b.must(intake.Raise(b.state.Path(layout.Staged)))
-	if err := b.apply(); err == nil || !strings.Contains(err.Error(), "can't do what a roll does") ||
+	if err := b.apply(); err == nil || !strings.Contains(err.Error(), "can't carry out a roll") ||
 		!exists(b.state.Path(layout.Trial)) {
 		t.Errorf("it can write nowhere: %v", err)
 	}

@@ -182,7 +182,7 @@ func (f Folder) there() (bool, error) {
 	case st.Mode()&fs.ModeSymlink != 0:
 		return false, nil
 	case !st.IsDir():
-		return false, fmt.Errorf("%q is no folder", f.path)
+		return false, fmt.Errorf("%q is not a folder", f.path)
 	}
 	return true, nil
 }
@@ -203,7 +203,7 @@ func (f Folder) Complete(ctx context.Context, name string) error {
 		return err
 	}
 	if st, err := os.Lstat(f.in(partial)); err != nil || st.IsDir() != there {
-		return errors.Join(err, fmt.Errorf("%q has come or gone since its copy was begun", f.path))
+		return errors.Join(err, fmt.Errorf("%q was created or removed after its copy began", f.path))
 	}
 	if there {
 		if err := f.copy(ctx, true); err != nil {

@@ -263,10 +263,10 @@ func TestRefuses(t *testing.T) {
 				at = filepath.Join(at, "d")
 			}
 			s.must(os.MkdirAll(at, 0o755))
-		}, "more than 200 folders in each other"},
+		}, "more than 200 levels of nested folders"},
 		"a file in its place": {func(s *shelf) {
 			s.must(errors.Join(os.RemoveAll(s.at), os.WriteFile(s.at, nil, 0o644)))
-		}, `"/lib/hello" is no folder`},
+		}, `"/lib/hello" is not a folder`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newShelf(t, "ext4")

@@ -75,7 +75,7 @@ func ctimeShowsWrites(fsType uint32, st unix.Statx_t) bool {
 func (f Folder) copy(ctx context.Context, last bool) error {
 	return f.disk.Batch(func(disk *durable.Disk) error {
 		if !disk.Scratch { // nobody would know whether the copy is whole
-			return fmt.Errorf("%w: this box's kernel does not tell of failed writes. It takes Linux 5.8", ErrUnfit)
+			return fmt.Errorf("%w: this box's kernel does not report failed writes. That needs Linux 5.8", ErrUnfit)
 		}
 		return f.copyAll(ctx, last)
 	}, Holder(f.at))
@@ -138,7 +138,7 @@ func open(dir *os.File, name string, flags int) (*os.File, error) {
 // folder copies a folder and all in it. rel is where its copy is, below the top.
 func (c *copier) folder(from *os.File, name string, st unix.Statx_t, to *os.File, copied, rel string, deep int) error {
 	if deep == maxDepth {
-		return fmt.Errorf("%w: there are more than %d folders in each other", ErrUnfit, maxDepth)
+		return fmt.Errorf("%w: there are more than %d levels of nested folders", ErrUnfit, maxDepth)
 	}
 	src, err := open(from, name, unix.O_DIRECTORY)
 	if err != nil {
@@ -281,7 +281,7 @@ func (c *copier) one(src *os.File, name string, dst *os.File, rel string, deep i
 	}
 	if err == nil && st.Nlink > 1 {
 		if len(c.linked) == maxLinked {
-			return fmt.Errorf("%w: more than %d files have several names", ErrUnfit, maxLinked)
+			return fmt.Errorf("%w: more than %d files have several hard links", ErrUnfit, maxLinked)
 		}
 		c.linked[idOf(st)] = rel
 	}

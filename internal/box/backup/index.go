@@ -71,7 +71,7 @@ func UpdateIndex(ctx context.Context, root layout.Root, disk *durable.Disk, repo
 	index, err := ReadIndex(root)
 	before := index.encode()
 	if errors.Is(err, ErrDamagedIndex) {
-		report(fmt.Errorf("%w, making it anew", err))
+		report(fmt.Errorf("%w, rebuilding it", err))
 		before = nil
 	} else if err != nil {
 		return err

@@ -122,7 +122,7 @@ func follow(root layout.Root, disk *durable.Disk, declared string) ([]Folder, er
 			return refuse("%w", err)
 		}
 		if err := intake.RootsOwn(f.path, st); err != nil {
-			return refuse("only a link of root's is followed, and %w", err)
+			return refuse("only a link that root owns is followed, and %w", err)
 		}
 		target, err := os.Readlink(f.at)
 		if err != nil {

@@ -74,7 +74,7 @@ func TestLocate(t *testing.T) {
 			declared: "/www/shop /www/shop/db", copied: "/www/shop"},
 
 		"a service's link": {tree: []string{"/disk/shop", "service /www/shop -> /disk/shop"},
-			declared: "/www/shop", refusal: `only a link of root's is followed, and "/www/shop" belongs to uid`},
+			declared: "/www/shop", refusal: `only a link that root owns is followed, and "/www/shop" belongs to uid`},
 		"root's link in a service's folder": {tree: []string{"/disk/db", "service /www/shop", "/www/shop/db -> /disk/db"},
 			declared: "/www/shop/db", refusal: `"/www/shop" belongs to uid`},
 		"a link out of a declared folder": {tree: []string{"/disk/db", "service /www/shop", "/www/shop/db -> ../../disk/db"},

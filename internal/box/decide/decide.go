@@ -59,7 +59,7 @@ func Pointer(in In) (Action, string) {
 	case in.Journal != nil && in.Journal.Target.Equal(target.Tuple):
 		return Wait, "root is at work on it"
 	case action == Nothing && in.Ahead:
-		return Noop, why + "; root's trust is to move"
+		return Noop, why + "; root needs a newer trust document"
 	}
 	return action, why
 }
@@ -95,23 +95,23 @@ func Promote(in In, target contract.Build) (Action, string) {
 	ended := in.Result != nil && in.Result.Tuple.Equal(target.Tuple)
 	switch {
 	case target.Channel != in.Channel:
-		return Ignore, fmt.Sprintf("it is of channel %s, the box follows %s", target.Channel, in.Channel)
+		return Ignore, fmt.Sprintf("it is for channel %s, the box follows %s", target.Channel, in.Channel)
 	case target.PromotedAt.Before(watermark.Time):
 		return Ignore, "a newer promote has been seen"
 	case ended && in.Applied == nil && (in.Result.Outcome == outcome.Applied || in.Result.Outcome == outcome.Noted):
-		return Update, "the build that it brought is lost"
+		return Update, "the build that it installed is missing"
 	case ended && in.Result.Terminal(in.Config) && in.Result.Values == target.Values:
 		return Nothing, "ended here as " + string(in.Result.Outcome)
 	case in.Applied == nil || !in.Applied.SameFiles(target): // its values are a matter of Revalue
-		return Update, "another build than the one that runs"
+		return Update, "differs from the running build"
 	case target.PromotedAt.After(watermark.Time):
-		return Noop, "runs already; the watermark is to move"
+		return Noop, "runs already; the watermark must advance"
 	case in.Trial != nil && in.Trial.Version == target.Version:
-		return Noop, "runs already, and is to prove that it can bring a request to its end"
+		return Noop, "runs already, and must prove that it can complete a request"
 	case in.Applied.Tuple.Equal(target.Tuple), ended && in.Result.Outcome == outcome.Noted:
 		return Nothing, "runs already"
 	}
-	return Noop, "runs already; that is to be recorded"
+	return Noop, "runs already; that must be recorded"
 }
 
 // Revalue decides whether the good build is to get the values that are promoted for it now. Only
@@ -126,7 +126,7 @@ func Revalue(in In, values contract.Digest) (Action, string) {
 		in.Result.Unfit.Terminal(in.Config):
 		return Nothing, "does not work with the values that are promoted"
 	}
-	return Update, "runs with other values than are promoted"
+	return Update, "runs with values that differ from the promoted ones"
 }
 
 // target is the build that the pointer is for. Its values are known to apply alone. To the others

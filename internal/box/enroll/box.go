@@ -137,7 +137,7 @@ func (v *BoxView) store(root layout.Root) {
 	case v.Contact != nil && v.Contact.Trouble != "": // which is fetch's word, and no advice of ours
 		v.Todo = append(v.Todo, "look at the store")
 	case link(record.State{Root: root, Name: layout.Pipeline}, layout.Good) == "":
-		v.Todo = append(v.Todo, "run `sluice enroll` again: it has not ended")
+		v.Todo = append(v.Todo, "run `sluice enroll` again: it did not finish")
 	case v.Contact == nil && root.Live():
 		v.Todo = append(v.Todo, "see why fetch does not run: systemctl status sluice-fetch")
 	}
@@ -149,7 +149,7 @@ func todoFor(c contract.Component, r contract.DriftRef) string {
 	case r.State != contract.NodeUnknown && r.Code().Severity() != reason.Fault:
 		return ""
 	case r.Code() == reason.Unprobed:
-		return fmt.Sprintf("see why nobody asks the probes of %s: systemctl status %s", c, layout.ProbeService)
+		return fmt.Sprintf("see why the probes of %s don't run: systemctl status %s", c, layout.ProbeService)
 	case strings.HasPrefix(r.Ref, contract.ProbeRef): // its name and its text may be the prober's, and no advice of ours
 		return fmt.Sprintf("look at a probe of %s, which is %s", c, r.State)
 	}

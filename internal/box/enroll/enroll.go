@@ -244,7 +244,7 @@ func (e *Enroller) identity() store.Identity {
 func (e *Enroller) useOwnS3Credentials(url string) {
 	switch file := e.identity()(store.S3File); {
 	case !strings.HasPrefix(url, "s3:") && there(file):
-		e.Log.Warn("this store needs no S3 credentials. Remove them, if the box is to have none", "file", file)
+		e.Log.Warn("this store needs no S3 credentials. Remove them, if the box should have none", "file", file)
 	case !strings.HasPrefix(url, "s3:"):
 	case there(file):
 		store.ClearEnvironmentKeys()
@@ -550,7 +550,7 @@ func (e *Enroller) users(ctx context.Context, set string) error {
 		return err
 	}
 	if err := out.Err(); err != nil {
-		return fmt.Errorf("making the users of Sluice: %w", err)
+		return fmt.Errorf("creating Sluice's system users: %w", err)
 	}
 	return nil
 }

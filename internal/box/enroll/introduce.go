@@ -111,7 +111,7 @@ func (e *Enroller) publish(ctx context.Context, s store.Store, label contract.La
 	envelope := trust.Sign(contract.EnrolmentLadder, said.Encode(), ed25519.NewKeyFromSeed(e.Deployment.Enrolment))
 	_, err := store.PutBytes(ctx, s, contract.EnrolmentKey(label), envelope.Encode(), store.Condition{})
 	if err != nil && !errors.Is(err, store.ErrConflict) { // a door writes them once
-		return fmt.Errorf("telling the store the keys of this box: %w", err)
+		return fmt.Errorf("publishing this box's keys to the store: %w", err)
 	}
 	// Two machines may have done this at once.
 	theirs, err := e.introduced(ctx, s, label)

@@ -56,7 +56,7 @@ func (l *Leaver) Label() string {
 // Plan returns what would go.
 func (l *Leaver) Plan() ([]Departure, error) {
 	if !there(l.Root.Path(layout.Opt, "")) && !there(l.Root.Path(layout.Etc, "")) {
-		return nil, outcome.Config("this machine is no box, so it can't leave")
+		return nil, outcome.Config("this machine is not enrolled, so it can't leave")
 	}
 	names, err := l.components()
 	var out []Departure
@@ -119,7 +119,7 @@ func (e *Enroller) stay(ctx context.Context) error {
 // Run takes the box out. It returns what stays of each component.
 func (l *Leaver) Run(ctx context.Context) (stays []string, _ error) {
 	if l.Root.Live() && os.Geteuid() != 0 {
-		return nil, outcome.Config("leaving changes all of this box: run it as root")
+		return nil, outcome.Config("leaving changes the whole system: run it as root")
 	}
 	if err := errors.Join(l.Disk.Mkdir(l.Root.Path(layout.Etc, ""), 0o755), l.keepCommand(),
 		l.Disk.WriteFile(l.Root.Path(layout.Hold, ""), nil, 0o644), l.quiet(ctx)); err != nil {

@@ -38,7 +38,7 @@ var keyPaths = [2]string{filepath.Join(string(layout.Identity), fetch.KeyFile), 
 // ReadSettings reads the settings of a machine, which need not be a box.
 func ReadSettings(root layout.Root) (Settings, error) {
 	if root.Live() && os.Geteuid() != 0 {
-		return nil, outcome.Config("enrolling a box changes all of it: run it as root")
+		return nil, outcome.Config("enrolling changes the whole system: run it as root")
 	}
 	paths := append([]string{string(layout.BoxConf)}, keyPaths[:]...)
 	for _, dropIn := range layout.DropIns {
@@ -130,7 +130,7 @@ func (e *Enroller) hasPipeline() bool {
 // undo takes back an enrolment that has failed. Accounts stay, as they do when a box leaves.
 func (e *Enroller) undo(ctx context.Context, before snapshot) error {
 	if !before.wasBox && e.hasPipeline() { // its programs may be at work already: only 'sluice leave' removes them
-		return errors.New("this machine is a box all the same: run this again, or 'sluice leave'")
+		return errors.New("this machine is still enrolled: run this again, or 'sluice leave'")
 	}
 	changed, err := before.settings.Restore(e.Root, e.Disk)
 	if err == nil && changed && before.wasBox {
@@ -139,7 +139,7 @@ func (e *Enroller) undo(ctx context.Context, before snapshot) error {
 	}
 	e.Retract(ctx)
 	if err != nil {
-		return fmt.Errorf("putting back the settings that this machine had: %w", err)
+		return fmt.Errorf("restoring this machine's earlier settings: %w", err)
 	}
 	for _, path := range before.absent {
 		if path == string(layout.Data) || path == string(layout.Opt) {

@@ -154,7 +154,8 @@ func (c *component) download(ctx context.Context, v contract.Version, a contract
 		return 0, err
 	}
 	if free, err := durable.Free(filepath.Dir(folder)); err == nil && free < a.Size+a.TarSize+spare {
-		return 0, outcome.Defer(reason.NoSpace, "the bundle and its tree need %d bytes below %q, so many are not free",
+		return 0, outcome.Defer(reason.NoSpace,
+			"the bundle and its tree need %d bytes below %q, and there is not enough free space",
 			a.Size+a.TarSize+spare, filepath.Dir(folder))
 	}
 	if err := c.Disk.Mkdir(folder, folderMode); err != nil {

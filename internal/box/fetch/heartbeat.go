@@ -186,7 +186,7 @@ func (f *Fetcher) publish(ctx context.Context) error {
 		return nil
 	}
 	if len(beat.Components) > contract.MaxComponents {
-		f.Log.Warn(fmt.Sprintf("this box has %d components, but the operator only sees the first %d, by their trouble",
+		f.Log.Warn(fmt.Sprintf("this box has %d components, but the operator only sees the first %d, worst first",
 			len(beat.Components), contract.MaxComponents))
 	}
 	beat.At = contract.At(now)

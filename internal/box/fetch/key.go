@@ -25,7 +25,7 @@ func ReadSeed(path string) ([]byte, error) {
 func ReadKey(path string) (ed25519.PrivateKey, error) {
 	seed, err := ReadSeed(path)
 	if err != nil {
-		return nil, fmt.Errorf("this box has no key for heartbeats, so nobody hears of it: enroll it again: %w", err)
+		return nil, fmt.Errorf("this box has no key for heartbeats, so it can't report its status: enroll it again: %w", err)
 	}
 	return ed25519.NewKeyFromSeed(seed), nil
 }

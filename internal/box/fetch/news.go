@@ -137,8 +137,8 @@ func (c *component) missing(ctx context.Context, end int, bad error) error {
 	}
 	for n := end + 2; n <= end+gapProbe; n++ {
 		if _, err := c.document(ctx, n); err == nil {
-			return fmt.Errorf("%w; the store has trust document %d and not %d, which leads to it: its operator has to put it "+
-				"back", bad, n, end+1)
+			return fmt.Errorf("%w; the store has trust document %d and not %d, which leads to it: "+
+				"its operator has to restore it", bad, n, end+1)
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			break
 		}

@@ -32,7 +32,7 @@ func (f *Fetcher) Watch(ctx context.Context) error {
 	for {
 		news := f.inspect(&inspector, time.Now())
 		if f.Salvaged && f.inspected().mistake == nil {
-			f.Log.Info("box.conf is right again: ending, to be started with its settings")
+			f.Log.Info("box.conf is valid again: exiting, to be restarted with its settings")
 			return nil
 		}
 		followed, err := f.followed()

@@ -37,7 +37,7 @@ func Mend(root layout.Root, row layout.Row, component string) (wrong string, err
 		if st, err := os.Stat(path); err == nil && st.IsDir() && !expendable(row) {
 			return "", nil // the box's owner has moved it to another disk, with all that root knows
 		}
-		wrong = "it was no folder"
+		wrong = "it was not a folder"
 	case err != nil:
 		return "", err
 	default:

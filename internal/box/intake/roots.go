@@ -72,9 +72,9 @@ func RootsOwn(at string, st fs.FileInfo) error {
 	case st.Mode()&fs.ModeSymlink != 0:
 		return nil
 	case !st.IsDir():
-		return somebodys(fmt.Sprintf("%q is no folder", at))
+		return somebodys(fmt.Sprintf("%q is not a folder", at))
 	case st.Mode().Perm()&0o022 != 0: // an access control list shows there, too (acl(5))
-		return somebodys(fmt.Sprintf("others than root can write to %q", at))
+		return somebodys(fmt.Sprintf("users other than root can write to %q", at))
 	}
 	return nil
 }

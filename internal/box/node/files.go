@@ -295,7 +295,7 @@ func Masked(at string) bool {
 func readSigned(path string, f contract.File) ([]byte, error) {
 	data, err := durable.ReadFile(path, contract.MaxInstalled)
 	if err == nil && contract.Sum(data) != f.SHA256 {
-		err = fmt.Errorf("%q has other bytes than were signed", path)
+		err = fmt.Errorf("%q does not match its signed digest", path)
 	}
 	return data, err
 }

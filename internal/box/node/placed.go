@@ -83,7 +83,7 @@ func (k Maker) displace(ctx context.Context, refs []graph.Ref, b Build) error {
 		// A service that owns a folder above it could lead root elsewhere.
 		folder, err := intake.OnlyRoots(k.State.Root, path.Dir(at))
 		if err != nil {
-			k.Left[at] = at + " stays, because others than root can change what is above it"
+			k.Left[at] = at + " stays, because users other than root can change a parent folder"
 			continue
 		}
 		fmt.Fprintf(&lines, "r \"%s\"\n", path.Join(folder, path.Base(at)))

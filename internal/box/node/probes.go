@@ -99,7 +99,7 @@ func (k Maker) ownAnswer(ctx context.Context, target probe.Target) graph.Check {
 	}
 	switch err := k.AskProbe(ctx, target.Probe); {
 	case ctx.Err() != nil || errors.Is(err, systemd.ErrAway): // that says nothing of the service
-		return graph.Check{Answer: graph.Unknown, Text: "it could not be asked"}
+		return graph.Check{Answer: graph.Unknown, Text: "it could not be run"}
 	case err != nil:
 		return graph.Check{Answer: graph.Failed, Text: contract.ClipProbeError(err.Error())}
 	}

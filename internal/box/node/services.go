@@ -68,7 +68,7 @@ func (m *move) keptServices(ctx context.Context, b Build, fragments []graph.Ref,
 			c := m.serves(ctx, s)
 			switch {
 			case !s.keptUp && c.Answer == graph.Failed:
-				c.Text += ". It is no service that is kept up: it runs at its next turn"
+				c.Text += ". It is not a long-running service: it runs when it is next triggered"
 			case s.keptUp && c.Answer == graph.Success:
 				return m.misread(ctx, name)
 			}

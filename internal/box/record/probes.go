@@ -19,7 +19,7 @@ import (
 const ProbeReportLife = 45 * time.Second
 
 // nobodyProbes is the text of a probe for which there is no report that counts.
-const nobodyProbes = "nobody asks it, so a hung service would go unseen: see 'systemctl status " +
+const nobodyProbes = "the probe is not running, so a hung service would go unnoticed: see 'systemctl status " +
 	layout.ProbeService + "'"
 
 // Uptime returns the monotonic clock, which all programs of a box share, and which nobody can set.

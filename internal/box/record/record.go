@@ -389,7 +389,7 @@ func (s State) Trust() (trust.Set, error) {
 		}
 	}
 	if newest == 0 {
-		return trust.Set{}, outcome.Config("this box trusts nobody for component %q yet: enroll it", s.Name)
+		return trust.Set{}, outcome.Config("this box trusts no key for component %q yet: enroll it", s.Name)
 	}
 	data, err := durable.ReadFile(s.Root.TrustFile(string(s.Name), newest), contract.MaxEnvelope)
 	var set trust.Set

@@ -128,7 +128,7 @@ func checkFile(path string, want contract.File, checked time.Time) error {
 	case err != nil:
 		return err
 	case !st.Mode().IsRegular():
-		return fmt.Errorf("%q is no regular file", path)
+		return fmt.Errorf("%q is not a regular file", path)
 	case st.Mode().Perm() != fs.FileMode(want.Mode):
 		return fmt.Errorf("%q has mode %04o, not %04o", path, st.Mode().Perm(), want.Mode)
 	case st.Size() != want.Size:
@@ -147,7 +147,7 @@ func checkFile(path string, want contract.File, checked time.Time) error {
 		return err
 	}
 	if got != want.SHA256 {
-		return fmt.Errorf("%q has other bytes than were signed", path)
+		return fmt.Errorf("%q does not match its signed digest", path)
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (s State) Full() reason.Text {
 	if err := unix.Statfs(s.Path(layout.OptOf), &st); err != nil || int64(st.Bfree)*int64(st.Bsize) >= minFree {
 		return ""
 	}
-	return reason.Of(reason.NoSpace, "the disk of %q is full, so what is wrong there can't be told",
+	return reason.Of(reason.NoSpace, "the disk of %q is full, so problems there can't be recorded",
 		s.Path(layout.OptOf)).Text()
 }
 

@@ -34,7 +34,7 @@ func diagnose(role role, unit systemd.Unit, backingOff bool) diagnosis {
 	case role == resident:
 		return diagnosis{fmt.Sprintf("is %s (%s)", unit.ActiveState, unit.SubState), true}
 	case role == carrier && end.is(outcome.ExitDeferred):
-		return diagnosis{text: fmt.Sprintf("put off its work (%s)", end)}
+		return diagnosis{text: fmt.Sprintf("deferred its work (%s)", end)}
 	}
 	return diagnosis{}
 }

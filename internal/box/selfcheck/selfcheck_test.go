@@ -162,7 +162,7 @@ func TestFaults(t *testing.T) {
 			state: systemd.Unit{LoadState: "loaded", ActiveState: "inactive", HasJob: true}},
 		{name: "deferred, and nobody waits", unit: pointer, state: noStore},
 		{name: "deferred, and fetch waits", unit: pointer, state: noStore, stuck: true,
-			text: "put off its work (status=69/UNAVAILABLE)"},
+			text: "deferred its work (status=69/UNAVAILABLE)"},
 		{name: "not of the pipeline", unit: "sluice-door.service", state: killed},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -105,7 +105,7 @@ func (s *Stager) mend(data *intake.Folder, good contract.Build) error {
 		return errors.Join(err, s.State.NoteDamage(good.Version, fmt.Errorf("%w; making it again: %w", damage, err),
 			contract.At(time.Now())))
 	}
-	s.Log.Info("the good set is whole again", "component", s.State.Name, "version", good.Version)
+	s.Log.Info("the good set is repaired", "component", s.State.Name, "version", good.Version)
 	return s.whole(good)
 }
 
@@ -301,7 +301,7 @@ func (s *Stager) makeSet(data *intake.Folder, b contract.Build, admit func(contr
 	if _, lerr := os.Lstat(set); lerr == nil { // damaged, and in use: there is no moment without it
 		if err = disk.Exchange(partial, set); err == nil {
 			if err = s.State.KeepEdited(partial, m); err == nil {
-				s.Log.Warn("what was different in the set is kept", "component", s.State.Name, "folder",
+				s.Log.Warn("the changed files of the set are kept", "component", s.State.Name, "folder",
 					s.State.Path(layout.Edited))
 			}
 		}
@@ -422,7 +422,7 @@ func makeFile(disk *durable.Disk, f contract.File, to string,
 		return onDisk(fmt.Errorf("copying %q: %w", f.Path, errors.Join(err, temp.Abandon())))
 	}
 	if n != f.Size || digest != f.SHA256 {
-		return errors.Join(outcome.Defer(reason.DigestMismatch, "%q has other bytes than were signed", f.Path),
+		return errors.Join(outcome.Defer(reason.DigestMismatch, "%q does not match its signed digest", f.Path),
 			temp.Abandon())
 	}
 	if err := temp.Chmod(fs.FileMode(f.Mode)); err != nil {

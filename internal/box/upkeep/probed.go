@@ -48,7 +48,7 @@ func (c *probed) load() {
 		build, err = node.New(c.state, manifest, applied.Build)
 	}
 	if err != nil {
-		c.warn("its probes can't be asked: " + err.Error())
+		c.warn("its probes can't be run: " + err.Error())
 		return
 	}
 	c.applied = *applied

@@ -199,7 +199,7 @@ func (k *Keeper) askRoot(state record.State) {
 		return
 	}
 	if err := intake.Raise(state.Path(layout.LookMark)); err != nil {
-		k.Log.Warn("root can't be asked to look: "+err.Error(), "component", state.Name)
+		k.Log.Warn("can't request a repair: "+err.Error(), "component", state.Name)
 	}
 }
 
@@ -227,12 +227,12 @@ func (k *Keeper) differs(ctx context.Context, state record.State, names []contra
 	kept := node.Maker{State: state, Manager: k.units, Components: names}.Kept(ctx, w.build, w.applied)
 	told := state.Kept(w.applied)
 	if d := record.Optional[contract.Drift](state, layout.Drift); d != nil && !d.Applied.Equal(w.applied.At.Time) {
-		return "drift.json speaks of the build before"
+		return "drift.json describes the previous build"
 	}
 	seen, due := kept.Keep(ctx, graph.Keeping{Now: contract.At(time.Now()), Pause: decide.Backoff}, told)
 	differences := news(seen, told, due && !config.Held(k.Root, state.Name))
 	if excusePassed(state, w) {
-		differences += "an excused probe passes"
+		differences += "a probe that failed before the roll now passes"
 	}
 	return differences
 }

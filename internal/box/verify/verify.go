@@ -248,7 +248,7 @@ func (v *Verifier) unpack(in *intake.Folder, release contract.Release, tree stri
 		return err == nil && free < artifact.TarSize
 	}
 	if full() && (v.prune(release.Version, 1) != nil || full()) {
-		return verdict, outcome.Defer(reason.NoSpace, "the tree needs %d bytes below %q, so many are not free",
+		return verdict, outcome.Defer(reason.NoSpace, "the tree needs %d bytes below %q, and there is not enough free space",
 			artifact.TarSize, v.State.Path(layout.Verified))
 	}
 	partial := filepath.Join(filepath.Dir(tree), partialName)
@@ -276,7 +276,7 @@ func (v *Verifier) unpack(in *intake.Folder, release contract.Release, tree stri
 			err = outcome.Defer(reason.NoSpace, "%w", err)
 		case delta >= 0: // whatever else it was, the bundle does not need it
 			verdict.Verdict = contract.VerdictBad
-			err = outcome.Defer(reason.DigestMismatch, "the whole bundle is needed, because the delta is no use: %w", err)
+			err = outcome.Defer(reason.DigestMismatch, "the whole bundle is needed, because the delta is unusable: %w", err)
 		case errors.Is(err, bundle.ErrBad):
 			verdict.Verdict, err = contract.VerdictBad, outcome.Refuse(reason.BadBundle, "%w", err)
 		default:
@@ -314,7 +314,7 @@ func checkTree(in *intake.Folder, version contract.Version, want contract.Digest
 		digest, size, err := contract.SumOf(r)
 		r.Close()
 		if err != nil || size != f.Size || digest != f.SHA256 {
-			return fmt.Errorf("%q has other bytes", f.Path)
+			return fmt.Errorf("%q does not match its digest", f.Path)
 		}
 	}
 	return nil
