@@ -20,7 +20,7 @@ func anchor(heading string) string {
 }
 
 // Every link leads to a file and a heading that there are. Every page leads to the glossary, and the
-// first page of the guide to every other one.
+// first page of the guide to every other one. The map of the design leads to each of its topics.
 func TestLinks(t *testing.T) {
 	pages, err := filepath.Glob(filepath.Join(top, "docs/*.md"))
 	if err != nil || len(pages) < 10 {
@@ -35,6 +35,17 @@ func TestLinks(t *testing.T) {
 		return string(data)
 	}
 	first := read(filepath.Join(top, "docs/README.md"))
+	topics, err := filepath.Glob(filepath.Join(top, "docs/design/*.md"))
+	if err != nil || len(topics) == 0 {
+		t.Fatal(topics, err)
+	}
+	designMap := read(filepath.Join(top, "docs/design.md"))
+	for _, topic := range topics {
+		if name := filepath.Base(topic); !strings.Contains(designMap, "(design/"+name+")") {
+			t.Errorf("docs/design.md does not lead to design/%s", name)
+		}
+	}
+	pages = append(pages, topics...)
 	for _, page := range append(pages, filepath.Join(top, "README.md"), filepath.Join(top, "CONTRIBUTING.md")) {
 		t.Run(strings.TrimPrefix(page, top+"/"), func(t *testing.T) {
 			text, name := read(page), filepath.Base(page)
@@ -82,7 +93,7 @@ func TestPathsInDocs(t *testing.T) {
 	there := regexp.MustCompile("^(" + strings.Join(known, "|") + ")$")
 	path := regexp.MustCompile(`/(?:(?:etc|opt|data)/sluice|run/sluice-[a-z]+)(?:/[^\s*,;:)"'` + "`" + `|]*)?`)
 	found := 0
-	for _, form := range []string{"README.md", "docs/*.md", "docs/man/*"} {
+	for _, form := range []string{"README.md", "docs/*.md", "docs/design/*.md", "docs/man/*"} {
 		pages, err := filepath.Glob(filepath.Join(top, form))
 		if err != nil {
 			t.Fatal(err)
