@@ -1,6 +1,7 @@
 package house
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/internal/consoleapi"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 )
@@ -155,5 +157,77 @@ func TestManifestPage(t *testing.T) {
 	example = strings.ReplaceAll(example, `\-`, "-")
 	if _, err := contract.Spoken.DecodeRecipe([]byte(example), contract.Here()); err != nil {
 		t.Error(err)
+	}
+}
+
+// exampleDecoders has a decoder for each example of docs/contracts.md, by the name after its "```json".
+var exampleDecoders = map[string]func([]byte) error{
+	"envelope":   errorOf(contract.Spoken.DecodeEnvelope),
+	"pointer":    errorOf(contract.Spoken.DecodePointer),
+	"trust":      errorOf(contract.Spoken.DecodeTrust),
+	"deployment": errorOf(contract.Spoken.DecodeDeployment),
+	"enrolment":  errorOf(contract.Spoken.DecodeEnrolment),
+	"boxes":      errorOf(contract.Spoken.DecodeBoxes),
+	"heartbeat":  errorOf(contract.Spoken.DecodeHeartbeat),
+	"hint":       errorOf(contract.Spoken.DecodeHint),
+	"tokens":     errorOf(decodeTokens),
+	"staged":     decodeRecord[contract.Staged],
+	"applied":    decodeRecord[contract.Applied],
+	"journal":    decodeRecord[contract.Journal],
+	"result":     decodeRecord[contract.Result],
+	"drift":      decodeRecord[contract.Drift],
+	"excused":    decodeRecord[contract.Excused],
+	"trial":      decodeRecord[contract.Trial],
+	"verdict":    decodeRecord[contract.Verdict],
+	"pending":    decodeRecord[contract.Pending],
+	"downloads":  decodeRecord[contract.Downloads],
+	"contact":    decodeRecord[contract.Contact],
+	"probes":     decodeRecord[contract.ProbeReport],
+	"order":      decodeJSON[consoleapi.Order],
+	"refusal":    decodeJSON[consoleapi.Answer],
+}
+
+func errorOf[T any](decode func([]byte) (T, error)) func([]byte) error {
+	return func(data []byte) error {
+		_, err := decode(data)
+		return err
+	}
+}
+
+func decodeTokens(data []byte) (contract.Tokens, error) {
+	return contract.Spoken.DecodeTokens(data, len(data))
+}
+
+func decodeRecord[T contract.Record](data []byte) error {
+	return contract.Spoken.DecodeRecord(data, new(T))
+}
+
+func decodeJSON[T any](data []byte) error {
+	decoder := json.NewDecoder(strings.NewReader(string(data)))
+	decoder.DisallowUnknownFields()
+	return decoder.Decode(new(T))
+}
+
+// The programs can read each example of docs/contracts.md, once its digests and keys have their full length.
+func TestFormatExamples(t *testing.T) {
+	shortDigest := regexp.MustCompile(`"([0-9a-f]{4})…"`)
+	shortKey := regexp.MustCompile(`"([0-9A-Za-z]{4})…"`)
+	examples := regexp.MustCompile("(?s)```json ?(\\w*)\n(.*?)```").
+		FindAllStringSubmatch(readPage(t, "docs/contracts.md"), -1)
+	if len(examples) != len(exampleDecoders) {
+		t.Errorf("%d examples, and %d decoders", len(examples), len(exampleDecoders))
+	}
+	for _, example := range examples {
+		t.Run(example[1], func(t *testing.T) {
+			decode := exampleDecoders[example[1]]
+			if decode == nil {
+				t.Fatal("this example has no decoder")
+			}
+			text := shortDigest.ReplaceAllString(example[2], `"${1}`+strings.Repeat("0", 60)+`"`)
+			text = shortKey.ReplaceAllString(text, `"${1}`+strings.Repeat("A", 39)+`="`)
+			if err := decode([]byte(text)); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
