@@ -15,7 +15,7 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/profile"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/server/console"
@@ -40,7 +40,7 @@ func command() *ffcli.Command {
 	return &ffcli.Command{Name: "sluice-console", ShortHelp: "run the operator's command for people without its keys",
 		ShortUsage: "sluice-console -cert FILE -tls-key FILE [flags]", FlagSet: set,
 		LongHelp: "Serves the deployments that this user has begun or joined on this machine. 'sluice token NAME -role\n" +
-			"owner', run here, lets somebody in. He runs 'sluice join https://HOST:8444/DEPLOYMENT'.",
+			"owner', run here, grants access. Then run 'sluice join https://HOST:8444/DEPLOYMENT'.",
 		Exec: program.Alone(func(ctx context.Context) error { return run(ctx, o) })}
 }
 
@@ -71,8 +71,9 @@ func run(ctx context.Context, o *options) error {
 	if err != nil {
 		return outcome.Config("%w", err)
 	}
-	c := &console.Console{Command: o.sluice, Fleets: fleet.Names, People: people, Folder: o.folder, MaxUpload: o.maxUpload,
-		Log: program.Log}
+	c := &console.Console{Command: o.sluice, Fleets: profile.Names, People: people, Folder: o.folder,
+		MaxUpload: o.maxUpload,
+		Log:       program.Log}
 	wait, err := c.Run(ctx)
 	if err != nil {
 		return err
@@ -86,13 +87,13 @@ const lastWords = 2 * time.Second
 
 // people returns who may use a deployment; nil if this machine does not hold it.
 func people(name string) (store.Store, error) {
-	names, err := fleet.Names()
+	names, err := profile.Names()
 	if err != nil || !slices.Contains(names, name) {
 		return nil, err
 	}
-	home, err := fleet.HomeOf(name)
+	home, err := profile.HomeOf(name)
 	if err != nil {
 		return nil, err
 	}
-	return fleet.People(home)
+	return profile.ConsoleTokens(home)
 }

@@ -4,41 +4,49 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
-	"github.com/peterbourgon/ff/v3/ffcli"
-
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/profile"
 	"sluice/internal/outcome"
-	"sluice/internal/program"
 )
 
-// everywhere lets a verb work on each deployment that this machine knows, with `-deployment all`. Fleets that
-// share a bucket are deployments, each with keys of its own: only this machine can tell whose they are, and not the
-// bucket. So each is a run of its own, with its own question.
-func everywhere(verb *ffcli.Command) *ffcli.Command {
-	one := verb.Exec
-	verb.Exec = func(ctx context.Context, operands []string) error {
-		if verb.FlagSet.Lookup("deployment").Value.String() != fleet.AllDeployments {
+// takesAll are the verbs that take `-deployment all`.
+var takesAll = []string{"update", "rollback", "set", "refresh", "status", "history"}
+
+// everywhere runs a verb for each deployment that this machine knows, with `-deployment all`. Fleets that share a
+// bucket are deployments, each with keys of its own: only this machine can tell whose they are, and not the bucket. So
+// each gets a request of its own, and its own question.
+func (c command) everywhere(one verbFunc) verbFunc {
+	if !slices.Contains(takesAll, c.path) {
+		return one
+	}
+	return func(ctx context.Context, operands []string) error {
+		which := c.set.Lookup("deployment").Value
+		if which.String() != profile.AllDeployments {
 			return one(ctx, operands)
 		}
-		if watch := verb.FlagSet.Lookup("watch"); watch != nil && watch.Value.String() == "true" {
+		if watch := c.set.Lookup("watch"); watch != nil && watch.Value.String() == "true" {
 			return outcome.Usage("-watch never ends, so it is for one deployment: name it")
 		}
-		names, err := fleet.Deployments()
+		names, failed := profile.Deployments()
+		if len(names) > 1 {
+			ctx = context.WithValue(ctx, severalKey{}, true)
+		}
 		for _, name := range names {
 			if ctx.Err() != nil {
 				break
 			}
-			args := slices.Clone(os.Args[1:])
-			end := slices.Index(append(args, "--"), "--") // flags can't stand behind that
 			tell("Deployment " + name + ":")
-			if e := program.Run(ctx, root(), slices.Insert(args, end, "-deployment", name), os.Stdout); e != nil {
-				err = errors.Join(err, fmt.Errorf("%s: %w", name, e))
+			_ = which.Set(name) // any text is a name
+			if err := one(ctx, operands); err != nil {
+				failed = errors.Join(failed, fmt.Errorf("%s: %w", name, err))
 			}
 		}
-		return err
+		return failed
 	}
-	return verb
 }
+
+type severalKey struct{}
+
+// oneOfSeveral reports whether the verb runs for other deployments, too. Then each needs files of its own.
+func oneOfSeveral(ctx context.Context) bool { return ctx.Value(severalKey{}) != nil }

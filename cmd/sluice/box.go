@@ -23,9 +23,6 @@ type localBox interface {
 	leave(ctx context.Context, options leaveOptions) error
 }
 
-// A verbFunc is the Exec of a verb.
-type verbFunc = func(ctx context.Context, operands []string) error
-
 // onBox makes the Exec of a verb that works on a box. bind returns what the verb does with it.
 func onBox(verb string, root *layout.Root, bind func(localBox) verbFunc) verbFunc {
 	return func(ctx context.Context, operands []string) error {
@@ -137,7 +134,7 @@ func leave() *ffcli.Command {
 		ShortUsage: "sluice leave [-purge] [-yes]", FlagSet: set,
 		LongHelp: "Stops and removes every component, and then Sluice itself: its programs, records, configuration and\n" +
 			"keys. The data of the services stays, unless you say -purge. Accounts always stay: files elsewhere may\n" +
-			"belong to them. If it is interrupted, run it again. Afterwards, the box can be enrolled anew.",
+			"belong to them. If it is interrupted, run it again. Afterwards, the box can be enrolled again.",
 		Exec: onBox("leave", root, func(b localBox) verbFunc {
 			return program.Alone(func(ctx context.Context) error { return b.leave(ctx, options) })
 		})}

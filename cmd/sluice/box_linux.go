@@ -25,8 +25,10 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/migrate"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/userfile"
 	"sluice/internal/outcome"
+	"sluice/internal/phrase"
 	"sluice/internal/program"
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
@@ -54,9 +56,9 @@ func openBox(verb string, root layout.Root, operands []string) (localBox, error)
 }
 
 func (b linuxBox) enroll(ctx context.Context, file string, options enrollOptions) error {
-	read := func() (contract.Deployment, error) { return fleet.ReadDeployment(file) }
+	read := func() (contract.Deployment, error) { return profile.ReadDeployment(file) }
 	if file == "-" {
-		read = fleet.ReceiveDeployment
+		read = profile.ReceiveDeployment
 	}
 	d, err := read()
 	if err != nil {
@@ -64,7 +66,7 @@ func (b linuxBox) enroll(ctx context.Context, file string, options enrollOptions
 	}
 	given := map[string]string{}
 	for name, file := range options.identityFiles {
-		if *file != "" && !exists(*file) {
+		if *file != "" && !userfile.Exists(*file) {
 			return outcome.Usage("there is no file %q, which is to prove who this box is", *file)
 		}
 		if *file != "" {
@@ -88,7 +90,7 @@ func (b linuxBox) enroll(ctx context.Context, file string, options enrollOptions
 		return err
 	}
 	program.Printf("This box is enrolled. See what it does with: sluice box\n")
-	h, err := fleet.HomeWith("", d.Enrolment)
+	h, err := profile.HomeWith("", d.Enrolment)
 	at, _ := filepath.Abs(file)
 	if file != "-" && (err != nil || h.File() != at) { // an operator needs his own
 		program.Printf("It needs %s only to be enrolled again. The file is a secret: if it is a copy, remove it.\n", file)
@@ -170,7 +172,7 @@ func showCopies(p *screen.Page, owner string, copies []backup.Kept, now time.Tim
 			what = "what %s %s wrote before it failed, in"
 		}
 		p.Line(screen.Plain, "kept: "+what+" the roll of %s, until %s: %s", owner, kept.Version,
-			screen.When(kept.Began, now), kept.Began.Add(contract.DataRetention).Format(time.DateOnly), kept.Path)
+			phrase.When(kept.Began, now), kept.Began.Add(contract.DataRetention).Format(time.DateOnly), kept.Path)
 	}
 }
 
@@ -209,7 +211,7 @@ func nodeTable(all []enroll.NodeView, now time.Time) screen.Table {
 	for _, n := range all {
 		since, why := "", n.Text
 		if !n.Since.IsZero() {
-			since = screen.When(n.Since.Time, now)
+			since = phrase.When(n.Since.Time, now)
 		}
 		if len(n.Waits) > 0 {
 			why = strings.TrimPrefix(why+"; waits for "+strings.Join(n.Waits, ", "), "; ")
@@ -272,7 +274,7 @@ func boxState(c enroll.ComponentView) string {
 // lastResult says how the last promote ended, and why.
 func lastResult(c enroll.ComponentView, now time.Time) (last string, why []string) {
 	if r := c.Result; r != nil {
-		last = fmt.Sprintf("%s %s %s", r.Version, r.Outcome, screen.When(r.At.Time, now))
+		last = fmt.Sprintf("%s %s %s", r.Version, r.Outcome, phrase.When(r.At.Time, now))
 		for _, text := range []reason.Text{r.Reason, r.OldValues().Text()} {
 			if text != "" {
 				why = append(why, string(text))
@@ -307,8 +309,8 @@ func (b linuxBox) sync(ctx context.Context, args []string) error {
 	for _, name := range names {
 		a := &apply.Applier{State: record.State{Root: b.root, Disk: &durable.Disk{}, Name: name}, Manager: manager,
 			Log: program.Log, Status: program.Status, Now: time.Now, Urgent: true}
-		staged := exists(a.State.Path(layout.StagedRecord))
-		if only != "" && !staged && !exists(a.State.Path(layout.Applied)) {
+		staged := userfile.Exists(a.State.Path(layout.StagedRecord))
+		if only != "" && !staged && !userfile.Exists(a.State.Path(layout.Applied)) {
 			return outcome.Unknown("component", name, known, "sluice box")
 		}
 		var err error
@@ -357,7 +359,7 @@ func (b linuxBox) resume(_ context.Context, args []string) error {
 			program.Printf("%s was held by itself, and is not any more.\n", strings.TrimSuffix(filepath.Base(path), ".hold"))
 			errs = append(errs, disk.Remove(path))
 		}
-	} else if exists(b.root.Path(layout.Hold, "")) {
+	} else if userfile.Exists(b.root.Path(layout.Hold, "")) {
 		program.Eprintf("The whole box is held: nothing begins until 'sluice resume'.\n")
 	}
 	return asOwner(errors.Join(errs...))
@@ -374,7 +376,7 @@ func (b linuxBox) holdFile(name contract.Component) (string, error) {
 	}
 	path := b.root.Path(layout.HoldOf, string(name))
 	_, err = config.LoadComponent(b.root, name)
-	if errors.Is(err, fs.ErrNotExist) && !exists(path) { // one that is to be removed can be held, too
+	if errors.Is(err, fs.ErrNotExist) && !userfile.Exists(path) { // one that is to be removed can be held, too
 		return "", outcome.Unknown("component", name, known, "sluice box")
 	}
 	return path, nil

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/notify"
 )
 
 // A chat returns the message of a request, or why its service would refuse it.
@@ -165,7 +165,7 @@ func TestChatsOfTheManual(t *testing.T) {
 			}
 
 			t.Setenv("HOOK", server.URL+"/hooks/s3cret-revoked")
-			if fleet.Command(chatSetting(t, name))(t.Context(), []byte(`{"text": "x"}`)) == nil {
+			if notify.Command(chatSetting(t, name))(t.Context(), []byte(`{"text": "x"}`)) == nil {
 				t.Error("a message that was refused counts as heard")
 			}
 		})

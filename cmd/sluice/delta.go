@@ -1,7 +1,7 @@
 package main
 
 import (
-	"cmp"
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -9,7 +9,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"os/signal"
 
@@ -17,7 +16,7 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 	"golang.org/x/sys/unix"
 
-	"sluice/internal/durable"
+	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/refdiff"
@@ -58,6 +57,8 @@ func readForDelta(name string) ([]byte, error) {
 func deltaMake() *ffcli.Command {
 	set := flag.NewFlagSet("sluice delta make", flag.ContinueOnError)
 	out := set.String("o", "", "`file` to write")
+	var report output
+	report.jsonFlag(set)
 	const usage = "sluice delta make OLD NEW -o DELTA"
 	return &ffcli.Command{Name: "make", ShortHelp: "make a delta between two files", ShortUsage: usage, FlagSet: set,
 		Exec: two(usage, out, func(ctx context.Context, old, new string) error {
@@ -77,9 +78,13 @@ func deltaMake() *ffcli.Command {
 			if err := whole(ctx, *out, 0o644, all(made)); err != nil {
 				return err
 			}
-			program.Printf("%s: %s, for a file of %s\n", *out, humanize.IBytes(uint64(len(made))),
+			report.say("%s: %s, for a file of %s\n", *out, humanize.IBytes(uint64(len(made))),
 				humanize.IBytes(uint64(len(to))))
-			return nil
+			head, err := refdiff.ReadHead(bytes.NewReader(made))
+			if err != nil {
+				return err
+			}
+			return report.result(deltaDocument(head, int64(len(made))))
 		})}
 }
 
@@ -89,55 +94,11 @@ func same(a, b string) bool {
 	return err == nil && missing == nil && os.SameFile(one, other)
 }
 
-// whole writes a file that somebody has named. It is there only once it is whole, and takes the place of what had the
-// name. So that must be a file: root would lose /dev/null or /dev/stdout, and with it much of the machine.
-func whole(ctx context.Context, path string, mode fs.FileMode, write func(io.Writer) error) error {
-	if err := nameable(path); err != nil {
-		return err
-	}
-	disk := durable.Disk{Shared: true} // another command may write the same file
-	temp, err := disk.Create(path, mode)
-	if err != nil {
-		return fmt.Errorf("writing %q: %w", path, cmp.Or(errors.Unwrap(err), err)) // without the temporary name
-	}
-	if err := write(untilStopped{ctx, temp}); err != nil {
-		return errors.Join(err, temp.Abandon())
-	}
-	return temp.Commit()
-}
-
-// nameable returns an error if whole would not write a file of this name.
-func nameable(path string) error {
-	if path == "-" {
-		return outcome.Usage("this can't be written to standard output: give the name of a file")
-	}
-	if st, err := os.Lstat(path); err == nil && !st.Mode().IsRegular() {
-		return outcome.Usage("%q is a folder, a link or a device, and not a file to write: give another name", path)
-	}
-	return nil
-}
-
-// untilStopped writes until somebody stops the command.
-type untilStopped struct {
-	ctx context.Context
-	w   io.Writer
-}
-
-func (u untilStopped) Write(p []byte) (int, error) {
-	if u.ctx.Err() != nil {
-		return 0, outcome.Stopped
-	}
-	return u.w.Write(p)
-}
-
-// all writes data, for whole.
-func all(data []byte) func(io.Writer) error {
-	return func(w io.Writer) error { _, err := w.Write(data); return err }
-}
-
 func deltaApply() *ffcli.Command {
 	set := flag.NewFlagSet("sluice delta apply", flag.ContinueOnError)
 	out := set.String("o", "", "`file` to write")
+	var report output
+	report.jsonFlag(set)
 	const usage = "sluice delta apply OLD DELTA -o NEW"
 	return &ffcli.Command{Name: "apply", ShortHelp: "make the new file of the old one", ShortUsage: usage, FlagSet: set,
 		Exec: two(usage, out, func(ctx context.Context, old, delta string) error {
@@ -167,13 +128,23 @@ func deltaApply() *ffcli.Command {
 			if err != nil {
 				return err
 			}
-			return whole(ctx, *out, st.Mode().Perm(), func(w io.Writer) error {
+			err = whole(ctx, *out, st.Mode().Perm(), func(w io.Writer) error {
 				if err := refdiff.Apply(from, d, size, w); err != nil {
 					return fmt.Errorf("using %q: %w", delta, err)
 				}
 				return nil
 			})
+			if err != nil {
+				return err
+			}
+			return report.result(deltaDocument(head, size))
 		})}
+}
+
+func deltaDocument(head *refdiff.Head, size int64) any {
+	return map[string]any{"schema": contract.One, "size": size,
+		"old_sha256": hex.EncodeToString(head.Old[:]), "old_size": head.OldSize,
+		"new_sha256": hex.EncodeToString(head.New[:]), "new_size": head.NewSize}
 }
 
 func openDelta(path string) (*os.File, int64, *refdiff.Head, error) {
@@ -197,6 +168,8 @@ func openDelta(path string) (*os.File, int64, *refdiff.Head, error) {
 
 func deltaInfo() *ffcli.Command {
 	set := flag.NewFlagSet("sluice delta info", flag.ContinueOnError)
+	var report output
+	report.jsonFlag(set)
 	return &ffcli.Command{Name: "info", ShortHelp: "show what a delta is for, and what its bytes are",
 		ShortUsage: "sluice delta info DELTA", FlagSet: set,
 		Exec: program.Operand("give one delta: sluice delta info DELTA", func(_ context.Context, path string) error {
@@ -205,6 +178,9 @@ func deltaInfo() *ffcli.Command {
 				return err
 			}
 			defer f.Close()
+			if report.json {
+				return report.result(deltaDocument(head, size))
+			}
 			p := screen.On(os.Stdout)
 			p.Item("old", "%s  %d bytes", hex.EncodeToString(head.Old[:]), head.OldSize)
 			p.Item("new", "%s  %d bytes", hex.EncodeToString(head.New[:]), head.NewSize)

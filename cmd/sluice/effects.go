@@ -7,7 +7,8 @@ import (
 	"strings"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/forecast"
+	"sluice/internal/phrase"
 	"sluice/internal/reason"
 	"sluice/internal/ui/screen"
 )
@@ -19,8 +20,8 @@ const (
 )
 
 // showRemovals shows which components leave boxes.
-func showRemovals(page *screen.Page, p fleet.Proposal) {
-	removals := map[contract.Component]fleet.Effects{}
+func showRemovals(page *screen.Page, p forecast.Proposal) {
+	removals := map[contract.Component]forecast.Effects{}
 	for _, e := range p.Effects {
 		if e.Removes() {
 			removals[e.Component] = append(removals[e.Component], e)
@@ -43,20 +44,20 @@ func showRemovals(page *screen.Page, p fleet.Proposal) {
 }
 
 // showUnits shows what happens to units, and where.
-func showUnits(page *screen.Page, p fleet.Proposal) {
-	quiet := len(p.Effects) > 0 && !slices.ContainsFunc(p.Effects, fleet.Effect.Removes)
+func showUnits(page *screen.Page, p forecast.Proposal) {
+	quiet := len(p.Effects) > 0 && !slices.ContainsFunc(p.Effects, forecast.Effect.Removes)
 	for _, list := range []struct {
 		name string
-		pick func(fleet.Effect) []string
+		pick func(forecast.Effect) []string
 	}{
-		{"restarts", func(e fleet.Effect) []string { return e.Restarts }},
-		{"reloads", func(e fleet.Effect) []string { return e.Reloads }},
-		{"starts", func(e fleet.Effect) []string { return e.Starts }},
+		{"restarts", func(e forecast.Effect) []string { return e.Restarts }},
+		{"reloads", func(e forecast.Effect) []string { return e.Reloads }},
+		{"starts", func(e forecast.Effect) []string { return e.Starts }},
 		{"stops", stopsOfRoll},
 	} {
 		groups := p.Effects.Group(list.pick)
 		quiet = quiet && len(groups) == 0
-		for _, line := range describe(groups, func(g fleet.Group) string {
+		for _, line := range describe(groups, func(g forecast.Group) string {
 			if units := unitList(g.Items); len(groups) > 1 || !p.AllOf(g.Boxes) {
 				return fmt.Sprintf("%s on %s", units, boxes(g.Boxes, maxNamed))
 			}
@@ -65,7 +66,7 @@ func showUnits(page *screen.Page, p fleet.Proposal) {
 			page.Item(list.name, "%s", line)
 		}
 	}
-	doubts := p.Effects.Group(func(e fleet.Effect) []string { return e.Unsure })
+	doubts := p.Effects.Group(func(e forecast.Effect) []string { return e.Unsure })
 	if quiet && len(doubts) == 0 {
 		page.Item("restarts", "nothing")
 	}
@@ -86,7 +87,7 @@ func unitList(units []string) string {
 }
 
 // stopsOfRoll leaves out what stops with a removal, which has a line of its own.
-func stopsOfRoll(e fleet.Effect) []string {
+func stopsOfRoll(e forecast.Effect) []string {
 	if e.Removes() {
 		return nil
 	}
@@ -94,7 +95,7 @@ func stopsOfRoll(e fleet.Effect) []string {
 }
 
 // describe returns a line for each of the largest groups.
-func describe(groups []fleet.Group, line func(fleet.Group) string) (lines []string) {
+func describe(groups []forecast.Group, line func(forecast.Group) string) (lines []string) {
 	for _, g := range groups[:min(len(groups), maxGroups)] {
 		lines = append(lines, line(g))
 	}
@@ -104,17 +105,17 @@ func describe(groups []fleet.Group, line func(fleet.Group) string) (lines []stri
 	return lines
 }
 
-func onBoxes(g fleet.Group) string {
-	return fmt.Sprintf("on %s: %s", some(g.Boxes, maxNamed), strings.Join(g.Items, "; "))
+func onBoxes(g forecast.Group) string {
+	return fmt.Sprintf("on %s: %s", phrase.Some(g.Boxes, maxNamed), strings.Join(g.Items, "; "))
 }
 
 // shownApart are the obstacles for which the question lists the boxes anyway.
 var shownApart = []reason.Code{reason.Held, reason.Silent}
 
 // allWarnings returns what an operator has to know even with -yes.
-func allWarnings(p fleet.Proposal) []string {
+func allWarnings(p forecast.Proposal) []string {
 	effects := p.Effects
-	details := func(obstacles []fleet.Obstacle) (texts []string) {
+	details := func(obstacles []forecast.Obstacle) (texts []string) {
 		for _, o := range obstacles {
 			if !slices.Contains(shownApart, o.Code) {
 				texts = append(texts, o.Detail)
@@ -122,22 +123,22 @@ func allWarnings(p fleet.Proposal) []string {
 		}
 		return texts
 	}
-	refused := effects.Group(func(e fleet.Effect) []string { return details(e.Refused) })
-	waiting := effects.Group(func(e fleet.Effect) []string { return details(e.Waits) })
-	unread := effects.Group(func(e fleet.Effect) []string { return e.Unread })
+	refused := effects.Group(func(e forecast.Effect) []string { return details(e.Refused) })
+	waiting := effects.Group(func(e forecast.Effect) []string { return details(e.Waits) })
+	unread := effects.Group(func(e forecast.Effect) []string { return e.Unread })
 	return slices.Concat(p.Warnings,
-		describe(refused, func(g fleet.Group) string {
-			return fmt.Sprintf("%s. So it is refused on %s", strings.Join(g.Items, "; "), some(g.Boxes, maxNamed))
+		describe(refused, func(g forecast.Group) string {
+			return fmt.Sprintf("%s. So it is refused on %s", strings.Join(g.Items, "; "), phrase.Some(g.Boxes, maxNamed))
 		}),
-		describe(waiting, func(g fleet.Group) string {
-			return fmt.Sprintf("%s. Until then it waits on %s", strings.Join(g.Items, "; "), some(g.Boxes, maxNamed))
+		describe(waiting, func(g forecast.Group) string {
+			return fmt.Sprintf("%s. Until then it waits on %s", strings.Join(g.Items, "; "), phrase.Some(g.Boxes, maxNamed))
 		}),
-		describe(unread, func(g fleet.Group) string {
+		describe(unread, func(g forecast.Group) string {
 			files := strings.Join(g.Items[:min(len(g.Items), maxUnread)], ", ")
 			if len(g.Items) > maxUnread {
 				files += " and others"
 			}
 			return fmt.Sprintf("no service restarts or reloads for the change of %s on %s, so a mistake there shows only "+
-				"later. If a service reads that, list it in inputs or reload", files, some(g.Boxes, maxNamed))
+				"later. If a service reads that, list it in inputs or reload", files, phrase.Some(g.Boxes, maxNamed))
 		}))
 }

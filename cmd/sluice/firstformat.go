@@ -1,18 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"strings"
 
-	"github.com/peterbourgon/ff/v3/ffcli"
-
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/migrate"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 )
@@ -21,30 +21,22 @@ import (
 const howToMigrate = "'sluice migrate OLD-DEPLOYMENT-FILE -key FILE -to URL' writes the deployment to a new store, " +
 	"with a new deployment file. See 'Upgrading' in the guide"
 
-// explainFirstFormat has the verbs below c name `sluice migrate` when they are given anything of the first format.
-// They don't know that format themselves, and would call it damaged or forged.
-func explainFirstFormat(c *ffcli.Command) *ffcli.Command {
-	for _, sub := range c.Subcommands {
-		explainFirstFormat(sub)
+// explainFirstFormat has a verb name `sluice migrate` when it is given anything of the first format. It does not know
+// that format itself, and would call it damaged or forged.
+func (c command) explainFirstFormat(run verbFunc) verbFunc {
+	if c.path == "migrate" {
+		return run
 	}
-	verb := c.Exec
-	if verb == nil || c.Name == "migrate" {
-		return c
-	}
-	c.Exec = func(ctx context.Context, operands []string) error {
-		if err := refuseOldPipeline(c.FlagSet); err != nil {
+	return func(ctx context.Context, operands []string) error {
+		if err := refuseOldPipeline(c.set); err != nil {
 			return err
 		}
-		err := verb(ctx, operands)
+		err := run(ctx, operands)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		if cause := firstFormatCause(ctx, err, c.FlagSet, operands); cause != nil {
-			return cause
-		}
-		return err
+		return cmp.Or(firstFormatCause(ctx, err, c.set, operands), err)
 	}
-	return c
 }
 
 // refuseOldPipeline returns an error if -file names programs that could not read the store they are promoted to.
@@ -71,7 +63,7 @@ func refuseOldPipeline(set *flag.FlagSet) error {
 // firstFormatCause returns the error for a verb that has failed on something of the first format, and nil for any
 // other.
 func firstFormatCause(ctx context.Context, err error, set *flag.FlagSet, operands []string) error {
-	var bad *fleet.BadDeployment
+	var bad *profile.BadDeployment
 	if errors.As(err, &bad) && migrate.IsOldDeploymentFile(bad.Data) {
 		return outcome.Config("this deployment file is of the first format. %s", howToMigrate)
 	}
@@ -80,8 +72,8 @@ func firstFormatCause(ctx context.Context, err error, set *flag.FlagSet, operand
 			return outcome.Config("%q is a trust document of the first format. %s", file, howToMigrate)
 		}
 	}
-	if which := set.Lookup("deployment"); which != nil && errors.Is(err, fleet.ErrNoDeployment) {
-		if home, err := fleet.FindHome(which.Value.String(), ""); err == nil && migrate.Interrupted(home) {
+	if which := set.Lookup("deployment"); which != nil && errors.Is(err, repo.ErrNoDeployment) {
+		if home, err := profile.FindHome(which.Value.String(), ""); err == nil && migrate.Interrupted(home) {
 			return outcome.Config("'sluice migrate' was interrupted before it had written the new store: run it again")
 		}
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/token"
@@ -31,21 +32,25 @@ func formerVerbs() []*ffcli.Command {
 func doorToken() *ffcli.Command {
 	a := newAccess("door token")
 	below := a.set.String("fleet", "", "`name` of the box's fleet, if the store has it below fleets/NAME")
-	revoke := a.set.Bool("revoke", false, "remove the box's token instead; its client certificates still count")
+	revoke := a.set.Bool("revoke", false, "remove the box's token instead; its client certificates stay valid")
 	run := func(ctx context.Context, operand string) error {
-		label, err := contract.Parse[contract.Label](operand)
+		label, err := labelOperand(operand)
 		if err != nil {
-			return &outcome.UsageError{Err: err}
+			return err
 		}
 		if _, err := contract.Parse[contract.Label](*below); *below != "" && err != nil {
 			return outcome.Usage("-fleet: %w", err)
 		}
-		s, err := a.tokenStore(ctx)
+		home, s, err := a.tokenStore(ctx)
 		if err != nil {
 			return err
 		}
 		if !*revoke {
-			return printBoxToken(ctx, s, label, *below)
+			plan, err := verb.Token{Label: label, Fleet: contract.Label(*below)}.PlanForBox(ctx, home, s)
+			if err != nil {
+				return err
+			}
+			return commitToken(ctx, output{}, plan, home)
 		}
 		found, err := token.RevokeInFleet(ctx, s, label, *below)
 		if err == nil && !found {
@@ -73,12 +78,12 @@ func (a *access) formerInit(key, out *string) {
 	}
 	*key = stem + ".key"
 	*out = cmp.Or(*out, "deployment.json")
-	if _, err := fleet.HomeWith(a.store, nil); a.deployment != "" || !errors.Is(err, fleet.ErrUnknown) {
+	if _, err := profile.HomeWith(a.store, nil); a.deployment != "" || !errors.Is(err, profile.ErrUnknown) {
 		return
 	}
 	folder, _, _ := strings.Cut(a.store, "?")
-	for _, name := range []string{fleet.DefaultName, path.Base(folder)} { // if both are taken, init asks for a name
-		if _, err := fleet.NewHomeOf(name); a.store != "" && err == nil {
+	for _, name := range []string{profile.DefaultName, path.Base(folder)} { // if both are taken, init asks for a name
+		if _, err := profile.NewHomeOf(name); a.store != "" && err == nil {
 			a.deployment = name
 			return
 		}
@@ -87,14 +92,15 @@ func (a *access) formerInit(key, out *string) {
 
 // nameOtherFleets tells whoever looks at a whole bucket by its URL that the fleets in it are not shown. The first
 // release showed them, on the word of the bucket.
-func (a *access) nameOtherFleets() {
+func (a *access) nameOtherFleets(shown *profile.Home) {
 	const fleets = "/" + contract.FleetsPrefix
-	if a.deployment != "" || strings.Contains(a.store, fleets) {
+	if a.deployment != "" || strings.Contains(a.storeURL(shown), fleets) {
 		return
 	}
-	names, _ := fleet.Names() // the verb has read them already, and said what is wrong
+	names, _ := profile.Names() // the verb has read them already, and said what is wrong
 	for _, name := range names {
-		if h, err := fleet.FindHome(name, ""); len(names) > 1 && err == nil && strings.Contains(h.Deployment.Store, fleets) {
+		h, err := profile.FindHome(name, "")
+		if len(names) > 1 && err == nil && strings.Contains(h.Deployment.Store, fleets) {
 			tell("Each fleet below fleets/ is a deployment of its own. To see them, too: sluice status -deployment all")
 			return
 		}

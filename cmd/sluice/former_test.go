@@ -11,6 +11,7 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
+	"sluice/internal/operator/verb"
 	"sluice/internal/program"
 )
 
@@ -34,10 +35,10 @@ func TestFormerSpellingsAreHidden(t *testing.T) {
 
 func TestConsoleRunsNoFormerVerb(t *testing.T) {
 	owner := contract.Token{Label: "ann", Role: contract.RoleOwner}
-	if err := may(owner, "token", find("token"), []string{"box-1"}); err != nil {
+	if err := (verb.Call{Verb: "token", Operands: []string{"box-1"}}).Permitted(owner, nil); err != nil {
 		t.Fatal(err)
 	}
-	if may(owner, "door token", find("door token"), []string{"box-1"}) == nil {
+	if (verb.Call{Verb: "door token", Operands: []string{"box-1"}}).Permitted(owner, nil) == nil {
 		t.Error("an owner may run it")
 	}
 }

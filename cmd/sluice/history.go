@@ -13,8 +13,11 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/setups"
+	"sluice/internal/operator/status"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
+	"sluice/internal/phrase"
 	"sluice/internal/program"
 	"sluice/internal/reason"
 	"sluice/internal/ui/screen"
@@ -37,7 +40,7 @@ func history() *ffcli.Command {
 			if err != nil {
 				return err
 			}
-			op, err := a.read(ctx)
+			snapshot, err := a.read(ctx)
 			if err != nil {
 				return err
 			}
@@ -45,13 +48,13 @@ func history() *ffcli.Command {
 			var found any
 			n := 0
 			if box == "" {
-				changes, herr := op.History(ctx, c, channel)
+				changes, herr := verb.History(ctx, snapshot, c, channel)
 				page.Heading("What was promoted")
-				timeline(page, changesTable(changes, op.SetupChanges(ctx, changes), now))
+				timeline(page, changesTable(changes, setups.Changes(ctx, snapshot, changes), now))
 				found, n, err = changes, len(changes), herr
 			} else {
-				endings, berr := op.BoxHistory(ctx, box)
-				endings = slices.DeleteFunc(endings, func(e fleet.BoxChange) bool {
+				endings, berr := verb.BoxHistory(ctx, snapshot, box)
+				endings = slices.DeleteFunc(endings, func(e status.BoxChange) bool {
 					return c != "" && e.Component != c || channel != "" && e.Channel != channel
 				})
 				page.Heading("How promotes ended on " + string(box))
@@ -81,17 +84,17 @@ func timeline(page *screen.Page, t screen.Table) {
 }
 
 // changesTable shows changes. setups has what those of component box have changed.
-func changesTable(changes []fleet.Change, setups map[int][]string, now time.Time) screen.Table {
+func changesTable(changes []status.Change, setups map[int][]string, now time.Time) screen.Table {
 	t := screen.Table{Most: noteLines, Columns: []screen.Column{{Title: "WHEN"}, {Title: "COMPONENT"}, {Title: "CHANNEL"},
 		{Title: "RELEASE"}, {Title: "BY", Gives: true}, {Title: "BOXES", Toned: true}, download}}
 	for i, c := range changes {
 		release := versions(cmp.Or(c.From, c.To), c.To)
 		if len(setups[i]) > 0 { // its version says nothing to anybody
 			release = "setup"
-		} else if c.Action == "rollback" {
+		} else if c.Action == contract.ActionRollback {
 			release = "back to " + c.To
 		}
-		row := screen.Row{Cells: []string{screen.When(c.At.Time, now), string(c.Component), string(c.Channel),
+		row := screen.Row{Cells: []string{phrase.When(c.At.Time, now), string(c.Component), string(c.Channel),
 			release, c.By}}
 		var boxes []string
 		if c.Took > 0 {
@@ -114,11 +117,11 @@ func changesTable(changes []fleet.Change, setups map[int][]string, now time.Time
 var endingTones = map[outcome.Outcome]screen.Tone{outcome.Applied: screen.Good, outcome.Deferred: screen.Busy,
 	outcome.Refused: screen.Bad, outcome.RolledBack: screen.Bad, outcome.RollbackFailed: screen.Bad}
 
-func endingsTable(endings []fleet.BoxChange, now time.Time) screen.Table {
+func endingsTable(endings []status.BoxChange, now time.Time) screen.Table {
 	t := screen.Table{Most: noteLines, Columns: []screen.Column{{Title: "WHEN"}, {Title: "COMPONENT"}, {Title: "CHANNEL"},
 		{Title: "VERSION", Gives: true}, {Title: "ENDED", Toned: true}, download}}
 	for _, e := range endings {
-		row := screen.Row{Tone: endingTones[e.Outcome], Cells: []string{screen.When(e.At.Time, now), string(e.Component),
+		row := screen.Row{Tone: endingTones[e.Outcome], Cells: []string{phrase.When(e.At.Time, now), string(e.Component),
 			string(e.Channel), string(e.Version), string(e.Outcome), downloaded(e.Downloaded)}}
 		if e.Reason.List().Has(reason.LateFailures...) {
 			row.Tone = screen.Bad

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 )
@@ -12,7 +12,7 @@ import (
 // before is a time before the moment of all screens.
 func before(d time.Duration) contract.Time { return contract.At(moment.Add(-d)) }
 
-var changes = []fleet.Change{
+var changes = []status.Change{
 	{Component: "hello", Channel: "stable", Action: "promote", To: "1.4.1", By: "ann@laptop",
 		At: before(40 * 24 * time.Hour), Took: 11},
 	{Component: "sluice", Channel: "stable", Action: "promote", From: "0.9.1", To: "0.9.2", By: "ann@laptop",
@@ -27,7 +27,7 @@ var changes = []fleet.Change{
 		By: "bob@desk", At: before(time.Hour), Took: 12},
 }
 
-var endings = []fleet.BoxChange{
+var endings = []status.BoxChange{
 	ending("sluice", "0.9.2", 12*24*time.Hour, outcome.Applied, ""),
 	ending("hello", "1.5.0", 3*time.Hour, outcome.RolledBack, crash),
 	ending("hello", "1.4.1", 2*time.Hour, outcome.Noted, ""),
@@ -35,7 +35,7 @@ var endings = []fleet.BoxChange{
 }
 
 func ending(c contract.Component, v contract.Version, ago time.Duration, how outcome.Outcome,
-	why string) fleet.BoxChange {
-	return fleet.BoxChange{Component: c, Ended: contract.Ended{Tuple: contract.Tuple{Channel: "stable", Version: v},
+	why string) status.BoxChange {
+	return status.BoxChange{Component: c, Ended: contract.Ended{Tuple: contract.Tuple{Channel: "stable", Version: v},
 		Outcome: how, Reason: reason.Text(why), At: before(ago)}}
 }

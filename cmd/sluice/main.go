@@ -5,8 +5,11 @@
 package main
 
 import (
+	"context"
+	"flag"
 	"os"
 	"runtime/debug"
+	"strings"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
@@ -31,7 +34,28 @@ func main() {
 func root() *ffcli.Command {
 	c := program.Grouped("sluice", "keeps Linux boxes at the build their operator promoted", groups()...)
 	c.Subcommands = append(c.Subcommands, formerVerbs()...)
-	return through(explainFirstFormat(c), "")
+	wrapVerbs(c, "")
+	return c
+}
+
+// A verbFunc is the Exec of a verb.
+type verbFunc = func(ctx context.Context, operands []string) error
+
+// A command is a verb as the command line names it, such as "trust show".
+type command struct {
+	path string
+	set  *flag.FlagSet
+}
+
+// wrapVerbs adds to each verb below parent what all have in common, from the outside in.
+func wrapVerbs(parent *ffcli.Command, path string) {
+	for _, sub := range parent.Subcommands {
+		c := command{path: strings.TrimSpace(path + " " + sub.Name), set: sub.FlagSet}
+		wrapVerbs(sub, c.path)
+		if sub.Exec != nil {
+			sub.Exec = c.permitted(c.everywhere(c.forwarded(c.explainFirstFormat(sub.Exec))))
+		}
+	}
 }
 
 var takesComponent = map[string]bool{"update": true, "rollback": true, "refresh": true, "history": true}
@@ -41,9 +65,8 @@ var takesComponent = map[string]bool{"update": true, "rollback": true, "refresh"
 func groups() []program.Group {
 	return []program.Group{
 		{Name: "start", Verbs: []*ffcli.Command{initialize(), join(), enrollBox()}},
-		{Name: "release", Verbs: []*ffcli.Command{pack(), everywhere(update()), everywhere(rollback()),
-			everywhere(setVerb()), everywhere(refresh())}},
-		{Name: "look", Verbs: []*ffcli.Command{everywhere(status()), why(), everywhere(history())}},
+		{Name: "release", Verbs: []*ffcli.Command{pack(), update(), rollback(), setVerb(), refresh()}},
+		{Name: "look", Verbs: []*ffcli.Command{statusVerb(), why(), history()}},
 		{Name: "on a box", Verbs: []*ffcli.Command{box(), syncBox(), hold(), resume(), leave()}},
 		{Name: "access", Verbs: []*ffcli.Command{trustVerb(), tokenVerb(), forget()}},
 		{Name: "rare", Verbs: []*ffcli.Command{keygen(), delta(), migrateVerb()}},

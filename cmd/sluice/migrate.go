@@ -16,8 +16,13 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/migrate"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/rotate"
+	"sluice/internal/operator/setups"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
+	"sluice/internal/phrase"
 	"sluice/internal/program"
 	"sluice/internal/store"
 	"sluice/internal/ui/screen"
@@ -27,6 +32,7 @@ type migrateFlags struct {
 	deployment, from, to, boxStore string
 	keys                           list
 	yes                            bool
+	output
 }
 
 func migrateVerb() *ffcli.Command {
@@ -40,6 +46,8 @@ func migrateVerb() *ffcli.Command {
 		"`URL` of the new store as boxes see it, if it is different, such as https://door.example.com")
 	set.StringVar(&f.deployment, "deployment", "", "`name` that the deployment gets on this machine; default: default")
 	set.BoolVar(&f.yes, "yes", false, "don't ask")
+	f.planFlag(set)
+	f.jsonFlag(set)
 	return &ffcli.Command{Name: "migrate", ShortHelp: "write a deployment of the first format to a new store",
 		ShortUsage: "sluice migrate OLD-DEPLOYMENT-FILE -key FILE -to URL [-yes]", FlagSet: set,
 		LongHelp: "Checks the old store against the old deployment file, shows each pointer, and asks. The new store\n" +
@@ -58,20 +66,27 @@ func (f *migrateFlags) run(ctx context.Context, file string) error {
 		return err
 	}
 	if home != nil {
-		program.Printf("%s was migrated before. What was promoted there since is not in the new store.\n", m.From)
-		showMigrated(m, home)
-		return nil
+		f.say("%s was migrated before. What was promoted there since is not in the new store.\n", m.From)
+		return f.showMigrated(m, home)
 	}
 	plan, err := m.Plan(ctx, program.Status)
 	if err != nil {
 		return err
 	}
-	page := screen.On(os.Stdout)
+	page := screen.On(f.forPeople())
 	showMigration(page, m, plan)
-	if err := page.Print(os.Stdout); err != nil {
+	if err := page.Print(f.forPeople()); err != nil {
 		return err
 	}
-	if err := confirm(ctx, f.yes, fmt.Sprintf("Sign all of this anew, and write it to %s?", m.To)); err != nil {
+	if f.plan {
+		targets := []contract.Target{}
+		for _, pointer := range plan.Pointers {
+			targets = append(targets, pointer.Target())
+		}
+		return f.result(map[string]any{"schema": contract.One, "from": m.From.String(), "to": m.To.String(),
+			"migrates": targets})
+	}
+	if err := confirm(ctx, f.yes, fmt.Sprintf("Sign all of this again, and write it to %s?", m.To)); err != nil {
 		return err
 	}
 	copied, end := progress("copying bundles")
@@ -80,13 +95,12 @@ func (f *migrateFlags) run(ctx context.Context, file string) error {
 	if err != nil {
 		return fmt.Errorf("%w. The old store is as it was: run this again", err)
 	}
-	showMigrated(m, home)
-	return nil
+	return f.showMigrated(m, home)
 }
 
 // migration reads all that the flags name.
 func (f *migrateFlags) migration(file string) (migrate.Migration, error) {
-	m := migrate.Migration{Name: cmp.Or(f.deployment, fleet.DefaultName), Kind: kind, Now: time.Now()}
+	m := migrate.Migration{Name: cmp.Or(f.deployment, profile.DefaultName), Kind: verb.DefaultChannel, Now: time.Now()}
 	var err error
 	if m.File, err = migrate.ReadDeploymentFile(file); err != nil {
 		return m, err
@@ -124,7 +138,7 @@ func (f *migrateFlags) migration(file string) (migrate.Migration, error) {
 		return m, outcome.Config("this command came without the programs that boxes need: install the package sluice, " +
 			"or run 'make install', and use that command")
 	}
-	m.Pipeline, err = fleet.Read(bundles, m.Now)
+	m.Pipeline, err = repo.ReadBundles(bundles, m.Now)
 	return m, err
 }
 
@@ -140,16 +154,16 @@ func showMigration(page *screen.Page, m migrate.Migration, plan *migrate.Plan) {
 		}
 		table.Rows = append(table.Rows, screen.Row{Cells: []string{string(pointer.Component), string(pointer.Channel),
 			string(pointer.Payload.Current.Version), strconv.Itoa(len(pointer.Payload.History)),
-			screen.When(pointer.PromotedAt.Time, m.Now), actor}})
+			phrase.When(pointer.PromotedAt.Time, m.Now), actor}})
 	}
 	page.Line(screen.Plain, "%s promotes this. Check that each is what you promoted last:", m.From)
 	page.Table(table)
 	page.Line(screen.Plain, "%s becomes %s, without earlier releases: none of them reads the new store.", layout.Pipeline,
 		m.Pipeline.Release.Version)
-	page.Line(screen.Plain, "Boxes follow %s.", follow(contract.Setup{"": plan.Follow}))
+	page.Line(screen.Plain, "Boxes follow %s.", setups.Followed(contract.Setup{"": plan.Follow}))
 	page.Line(screen.Plain, "The keys are those of trust document %d, of %s. Check that you published none since.",
 		plan.OldTrust, plan.Trust.PromotedAt.Format(time.DateOnly))
-	for _, family := range fleet.Families {
+	for _, family := range rotate.Families {
 		keys := plan.Trust.Payload.Families[family]
 		page.Line(screen.Plain, "A %s document needs %d of these keys:", family, keys.Threshold)
 		for _, id := range keys.Keys {
@@ -168,14 +182,16 @@ func showMigration(page *screen.Page, m migrate.Migration, plan *migrate.Plan) {
 	}
 }
 
-func showMigrated(m migrate.Migration, home *fleet.Home) {
+func (f *migrateFlags) showMigrated(m migrate.Migration, home *profile.Home) error {
 	line := "sluice enroll " + home.File()
 	if !strings.HasPrefix(home.Deployment.Store, "file:") { // the box keeps its name and credentials
 		line = "ssh root@BOX /usr/bin/sluice enroll - <" + home.File() // its own, old command comes first in PATH
 	}
-	program.Printf("%s is ready. To convert a box, install this sluice there and run:\n\n    %s\n\n", m.To, line)
-	program.Printf("%s is a secret: whoever has it can report as a box that you don't know yet.\n", home.File())
+	f.say("%s is ready. To convert a box, install this sluice there and run:\n\n    %s\n\n", m.To, line)
+	f.say("%s is a secret: whoever has it can report as a box that you don't know yet.\n", home.File())
 	if os.Getenv("SLUICE_STORE") != "" {
-		program.Printf("Unset SLUICE_STORE: this machine knows the new store without it.\n")
+		f.say("Unset SLUICE_STORE: this machine knows the new store without it.\n")
 	}
+	return f.result(map[string]any{"schema": contract.One, "from": m.From.String(), "to": m.To.String(),
+		"deployment_file": home.File()})
 }

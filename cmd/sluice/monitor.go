@@ -6,11 +6,16 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/metrics"
+	"sluice/internal/operator/notify"
+	"sluice/internal/operator/status"
+	"sluice/internal/operator/verb"
 	"sluice/internal/program"
 	"sluice/internal/store"
 )
@@ -21,17 +26,20 @@ const (
 	surveyTime   = 10 * time.Minute
 )
 
+// monitorFlags say where events and metrics go.
+type monitorFlags struct{ hook, command, metrics string }
+
 // A monitor looks at the boxes for those who don't run `sluice status` themselves: it tells events, and writes metrics.
 type monitor struct {
-	hook, command, metrics string
+	monitorFlags
 
-	notifier fleet.Notifier
+	notifier notify.Notifier
 	looks    int // so far
 	failures int // of the last looks, in a row
 }
 
-func newMonitor(set *flag.FlagSet) *monitor {
-	m := &monitor{}
+func newMonitorFlags(set *flag.FlagSet) *monitorFlags {
+	m := &monitorFlags{}
 	set.StringVar(&m.hook, "notify", "", "POST what somebody has to know to this `URL`, as JSON; keep a secret one in "+
 		"SLUICE_NOTIFY")
 	set.StringVar(&m.command, "exec", "", "run this shell `command` for it, with the JSON on its standard input")
@@ -41,35 +49,39 @@ func newMonitor(set *flag.FlagSet) *monitor {
 	return m
 }
 
-func (m *monitor) notifies() bool { return m.hook != "" || m.command != "" }
+func (f monitorFlags) notifies() bool { return f.hook != "" || f.command != "" }
+
+// forDeployment returns the monitor of a deployment. Of several, each has its own file: fleet.prom becomes
+// fleet-NAME.prom.
+func (f monitorFlags) forDeployment(ctx context.Context, name string) *monitor {
+	if extension := filepath.Ext(f.metrics); f.metrics != "" && oneOfSeveral(ctx) {
+		f.metrics = strings.TrimSuffix(f.metrics, extension) + "-" + name + extension
+	}
+	return &monitor{monitorFlags: f}
+}
 
 // A surveyor looks at a deployment. It returns an error if it can't even say which one that is.
-type surveyor func(context.Context) (fleet.Survey, error)
+type surveyor func(context.Context) (status.Survey, error)
 
 // surveyor opens the deployment for each look, because the keys that count may change.
 func (a *access) surveyor() surveyor {
-	warned := map[string]bool{}
-	return func(ctx context.Context) (fleet.Survey, error) {
+	notice := tellOnce()
+	return func(ctx context.Context) (status.Survey, error) {
 		begun := time.Now()
-		op, failure := a.read(ctx)
+		s, failure := a.read(ctx)
 		if failure == nil {
-			op.Tell = func(text string) {
-				if !warned[text] {
-					tell(text)
-				}
-				warned[text] = true
-			}
-			return op.Survey(ctx), nil
+			s.Notice = notice
+			return verb.Survey(ctx, s), nil
 		}
 		home, err := a.home(ctx)
 		if err != nil {
-			return fleet.Survey{}, failure
+			return status.Survey{}, failure
 		}
 		name := "" // what is no URL of a store may have a secret
-		if s, err := store.Open(cmp.Or(a.store, home.Deployment.Store)); err == nil {
+		if s, err := store.Open(a.storeURL(home)); err == nil {
 			name = s.String()
 		}
-		return home.FailedSurvey(name, begun, failure)
+		return verb.FailedSurvey(home, name, begun, failure)
 	}
 }
 
@@ -84,7 +96,7 @@ func (m *monitor) run(ctx context.Context, survey surveyor, watch bool) error {
 	logged := ""
 	return again(ctx, monitorEvery, func() error {
 		err := m.look(ctx, survey)
-		var deaf *fleet.ListenerError
+		var deaf *notify.ListenerError
 		switch {
 		case err == nil:
 			logged = ""
@@ -101,14 +113,14 @@ func (m *monitor) run(ctx context.Context, survey surveyor, watch bool) error {
 
 func (m *monitor) prepare() error {
 	if m.hook != "" {
-		hook, err := fleet.Hook(m.hook)
+		hook, err := notify.Hook(m.hook)
 		if err != nil {
 			return err
 		}
 		m.notifier.Listeners = append(m.notifier.Listeners, hook)
 	}
 	if m.command != "" {
-		m.notifier.Listeners = append(m.notifier.Listeners, fleet.Command(m.command))
+		m.notifier.Listeners = append(m.notifier.Listeners, notify.Command(m.command))
 	}
 	if m.metrics != "" {
 		return nameable(m.metrics)
@@ -131,7 +143,7 @@ func (m *monitor) look(ctx context.Context, survey surveyor) error {
 	}
 	errs := []error{s.Err}
 	if m.metrics != "" {
-		errs = append(errs, writeMetrics(m.metrics, s.Metrics()))
+		errs = append(errs, writeMetrics(m.metrics, metrics.Of(s)))
 	}
 	blip := m.failures == 1 && m.looks > 1 // the next look will show whether it lasts
 	if m.notifies() && !blip {

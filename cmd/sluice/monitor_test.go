@@ -16,7 +16,9 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/notify"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/store"
@@ -26,7 +28,7 @@ import (
 // A monitored deployment has a store in a folder, with release 7 of component shop.
 type monitored struct {
 	t                    *testing.T
-	op                   *fleet.Operator
+	op                   *repo.Snapshot
 	folder, file, events string
 }
 
@@ -39,12 +41,13 @@ func newMonitored(t *testing.T) *monitored {
 	s, err := store.Open("file://" + m.folder)
 	m.must(err)
 	key, spare := signed.Key("operator"), signed.Key("spare").Public().(ed25519.PublicKey)
-	home, err := fleet.Init(t.Context(), s, filepath.Join(dir, "home"), contract.Deployment{Schema: contract.One,
-		Store: s.String(), Components: map[contract.Component]contract.Channel{"shop": "stable"}}, nil, key, spare,
+	home, err := verb.CreateDeployment(t.Context(), s, filepath.Join(dir, "home"), contract.Deployment{
+		Schema: contract.One,
+		Store:  s.String(), Components: map[contract.Component]contract.Channel{"shop": "stable"}}, nil, key, spare,
 		time.Now())
 	m.must(err)
 	m.file = home.File()
-	m.op, err = fleet.Open(t.Context(), home, s, key)
+	m.op, err = repo.Open(t.Context(), home, s, key)
 	m.must(err)
 	m.promote("7", nil)
 	return m
@@ -57,11 +60,11 @@ func (m *monitored) must(err error) {
 	}
 }
 
-func (m *monitored) promote(version contract.Version, life *time.Duration) fleet.Shown {
+func (m *monitored) promote(version contract.Version, life *time.Duration) repo.Head {
 	m.t.Helper()
-	shown, err := m.op.Look(m.t.Context(), contract.Target{Component: "shop", Channel: "stable"})
+	shown, err := m.op.Under(m.op.Trust).Head(m.t.Context(), contract.Target{Component: "shop", Channel: "stable"})
 	m.must(err)
-	shown, err = m.op.Promote(m.t.Context(), shown, fleet.Promotion{Life: life, Release: contract.Release{Version: version,
+	shown, err = m.op.Promote(m.t.Context(), shown, repo.Promotion{Life: life, Release: contract.Release{Version: version,
 		Artifacts: map[contract.Platform]contract.Artifact{}, Source: "file", ReleasedAt: contract.At(time.Now())}})
 	m.must(err)
 	return shown
@@ -85,20 +88,20 @@ func (m *monitored) report(down string) {
 }
 
 func (m *monitored) status(args ...string) error {
-	return program.Run(m.t.Context(), status(), append([]string{"-deployment", m.file}, args...), io.Discard)
+	return program.Run(m.t.Context(), statusVerb(), append([]string{"-deployment", m.file}, args...), io.Discard)
 }
 
 func (m *monitored) record() string { return "cat >>'" + m.events + "'" }
 
 // heard checks the kinds of the events that record has got since the last call.
-func (m *monitored) heard(want ...fleet.Kind) {
+func (m *monitored) heard(want ...notify.Kind) {
 	m.t.Helper()
 	data, _ := os.ReadFile(m.events)
 	m.must(os.WriteFile(m.events, nil, 0o600))
-	var kinds []fleet.Kind
+	var kinds []notify.Kind
 	for events := json.NewDecoder(strings.NewReader(string(data))); events.More(); {
 		var e struct {
-			Event fleet.Kind
+			Event notify.Kind
 			Store string
 		}
 		m.must(events.Decode(&e))
@@ -125,7 +128,7 @@ func TestOneLookAtALostStore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, metrics := newMonitored(t), filepath.Join(t.TempDir(), "fleet.prom")
-			look := func(fails bool, want ...fleet.Kind) {
+			look := func(fails bool, want ...notify.Kind) {
 				t.Helper()
 				if err := m.status("-exec", m.record(), "-fleet-metrics", metrics); (err != nil) != fails {
 					t.Errorf("it ends with %v", err)
@@ -145,10 +148,10 @@ func TestOneLookAtALostStore(t *testing.T) {
 			if c.emptied {
 				m.must(os.Mkdir(lost, 0o755))
 			}
-			look(c.fails, fleet.EventStoreLost)
+			look(c.fails, notify.EventStoreLost)
 			look(c.fails)
 			m.must(errors.Join(os.RemoveAll(lost), os.Rename(aside, lost)))
-			look(false, fleet.EventStoreBack, fleet.EventWell)
+			look(false, notify.EventStoreBack, notify.EventWell)
 			if files, _ := os.ReadDir(filepath.Dir(metrics)); len(files) != 1 {
 				t.Errorf("it leaves %v", files)
 			}
@@ -160,16 +163,16 @@ func TestOneLookAtALostStore(t *testing.T) {
 func TestAWatchLooksTwice(t *testing.T) {
 	m := newMonitored(t)
 	m.report("")
-	watch := &monitor{command: m.record()}
+	watch := &monitor{monitorFlags: monitorFlags{command: m.record()}}
 	m.must(watch.prepare())
 	a := newAccess("status")
 	a.deployment = m.file
 	for _, step := range []struct {
 		lost bool
-		want []fleet.Kind
+		want []notify.Kind
 	}{
-		{false, nil}, {true, nil}, {false, nil}, {true, nil}, {true, []fleet.Kind{fleet.EventStoreLost}}, {true, nil},
-		{false, []fleet.Kind{fleet.EventStoreBack, fleet.EventWell}},
+		{false, nil}, {true, nil}, {false, nil}, {true, nil}, {true, []notify.Kind{notify.EventStoreLost}}, {true, nil},
+		{false, []notify.Kind{notify.EventStoreBack, notify.EventWell}},
 	} {
 		if step.lost {
 			m.must(os.Rename(m.folder, m.folder+"-aside"))
@@ -185,7 +188,7 @@ func TestAWatchLooksTwice(t *testing.T) {
 
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
-	if err := (&monitor{command: m.record()}).run(stopped, a.surveyor(), false); err == nil {
+	if err := (&monitor{monitorFlags: monitorFlags{command: m.record()}}).run(stopped, a.surveyor(), false); err == nil {
 		t.Error("a look that was stopped has succeeded")
 	}
 	m.heard()
@@ -211,7 +214,7 @@ func TestMetricsThatCannotBeWritten(t *testing.T) {
 	if err := m.status("-fleet-metrics", filepath.Join(dir, "missing", "a.prom"), "-exec", m.record()); err == nil {
 		t.Error("it has succeeded")
 	}
-	m.heard(fleet.EventAttention)
+	m.heard(notify.EventAttention)
 }
 
 // promtool accepts the metrics and the rules, and the rules and the manual name the metrics that there are.
@@ -222,7 +225,7 @@ func TestPromtool(t *testing.T) {
 	}
 	m, file := newMonitored(t), filepath.Join(t.TempDir(), "fleet.prom")
 	life := time.Hour
-	_, err := m.op.Rollback(t.Context(), m.promote("8", &life), fleet.Return{})
+	_, err := m.op.Rollback(t.Context(), m.promote("8", &life), repo.Rollback{})
 	m.must(err)
 	m.report("it exited 9")
 	m.must(m.status("-fleet-metrics", file))

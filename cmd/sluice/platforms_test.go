@@ -4,11 +4,11 @@ import (
 	"slices"
 	"testing"
 
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/status"
 )
 
 func TestStatusShowsPlatformsWhereBoxesDiffer(t *testing.T) {
-	on := func(platforms ...string) (rows []fleet.Row) {
+	on := func(platforms ...string) (rows []status.Row) {
 		for n, platform := range platforms {
 			rows = append(rows, shop(n, "hello", "1.5.0"))
 			rows[n].Platform = platform
@@ -17,7 +17,7 @@ func TestStatusShowsPlatformsWhereBoxesDiffer(t *testing.T) {
 	}
 	const amd64, arm = "linux-amd64", "linux-arm"
 	for name, row := range map[string]struct {
-		all   []fleet.Row
+		all   []status.Row
 		shown int // of the first rows, as one group
 		want  []string
 	}{
@@ -29,7 +29,7 @@ func TestStatusShowsPlatformsWhereBoxesDiffer(t *testing.T) {
 		"many that are alike":    {on(arm, arm, arm, arm, amd64), 4, []string{arm}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			table := boxTable([][]fleet.Row{row.all[:row.shown]}, row.all, moment)
+			table := boxTable([][]status.Row{row.all[:row.shown]}, row.all, moment)
 			var got []string
 			for _, r := range table.Rows {
 				got = append(got, r.Cells[len(table.Columns)-1])
@@ -39,7 +39,7 @@ func TestStatusShowsPlatformsWhereBoxesDiffer(t *testing.T) {
 			}
 		})
 	}
-	if found, err := fleet.Find(on(amd64, arm, "linux-arm64"), []string{arm}); err != nil || len(found) != 1 {
+	if found, err := status.Find(on(amd64, arm, "linux-arm64"), []string{arm}); err != nil || len(found) != 1 {
 		t.Errorf("sluice status %s finds %v, %v", arm, found, err)
 	}
 }

@@ -14,48 +14,50 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
+	"sluice/internal/consoleapi"
 	"sluice/internal/contract"
+	"sluice/internal/operator/verb"
+	"sluice/internal/outcome"
 	"sluice/internal/program"
 )
 
 // What people may give through a console is listed in testdata: look at each line that changes. A flag that takes a
 // file, a URL or a command of the console must not be there.
 func TestWhatOthersMayGive(t *testing.T) {
-	t.Setenv("SLUICE_DEPLOYMENT", "default")
 	var said strings.Builder
-	for _, path := range slices.Sorted(maps.Keys(remotely)) {
-		operands := map[contract.Role][]string{contract.RoleViewer: nil, contract.RoleBuild: {"hello"},
-			contract.RoleOwner: {"hello"}}
+	for _, path := range slices.Sorted(maps.Keys(verb.Policies)) {
+		for name := range verb.Policies[path].Flags {
+			if find(path).Lookup(name) == nil {
+				t.Errorf("sluice %s has no flag -%s", path, name)
+			}
+		}
 		find(path).VisitAll(func(f *flag.Flag) {
 			var roles []string
 			for _, role := range []contract.Role{contract.RoleViewer, contract.RoleBuild, contract.RoleOwner} {
-				set := find(path)
-				for _, value := range []string{"default", "1m", "1", "true", "stable", "hello@stable", "2030-01-02T03:04:05Z"} {
-					if set.Set(f.Name, value) == nil {
-						break
-					}
-				}
-				if may(contract.Token{Label: "ann", Role: role}, path, set, operands[role]) == nil {
+				call := verb.Call{Verb: path, Flags: map[string][]string{f.Name: {"/etc/passwd"}}}
+				if call.Permitted(contract.Token{Label: "ann", Role: role}, uploaded) == nil {
 					roles = append(roles, string(role))
 				}
 			}
 			if len(roles) > 0 {
-				said.WriteString(fmt.Sprintf("%s -%s: %s\n", path, f.Name, strings.Join(roles, ", ")))
+				fmt.Fprintf(&said, "%s -%s: %s\n", path, f.Name, strings.Join(roles, ", "))
 			}
 		})
 	}
 	golden(t, filepath.Join("testdata", "remote.txt"), said.String())
 }
 
-// A file that somebody types in his browser is none of the console's, and he hears how to send his own.
-func TestTypedFile(t *testing.T) {
-	set := find("update")
-	if err := set.Set("file", "/etc/passwd"); err != nil {
-		t.Fatal(err)
-	}
-	err := may(contract.Token{Label: "ann", Role: contract.RoleOwner}, "update", set, nil)
-	if err == nil || !strings.Contains(err.Error(), "choose it under 'Promote a release'") {
-		t.Error(err)
+// The user of a console works on the deployment of their token. They don't even hear the names of the others.
+func TestConsoleChoosesTheDeployment(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	t.Setenv("CONSOLE_FOR", `{"label":"ann","role":"owner"}`)
+	t.Setenv("SLUICE_DEPLOYMENT", "shops")
+	for which, want := range map[string]int{"all": consoleapi.Denied, "tills": consoleapi.Denied,
+		"shops": outcome.ExitConfig} {
+		err := program.Run(t.Context(), root(), []string{"status", "-deployment", which}, io.Discard)
+		if outcome.Exit(err) != want {
+			t.Errorf("-deployment %s: %v", which, err)
+		}
 	}
 }
 
@@ -63,7 +65,7 @@ func TestTypedFile(t *testing.T) {
 func TestTokenEnds(t *testing.T) {
 	now := time.Now()
 	for left, says := range map[time.Duration]string{30 * 24 * time.Hour: "", 48 * time.Hour: "ends in 2d"} {
-		if got := ends(contract.Token{Until: contract.At(now.Add(left))}, now); !strings.Contains(got, says) ||
+		if got := tokenEnding(contract.Token{Until: contract.At(now.Add(left))}, now); !strings.Contains(got, says) ||
 			(got == "") != (says == "") {
 			t.Errorf("%s before: %q", left, got)
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -14,7 +15,10 @@ import (
 
 	"sluice/internal/box/enroll"
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/forecast"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/status"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/reason"
@@ -25,13 +29,13 @@ import (
 var moment = time.Date(2030, 5, 6, 7, 8, 9, 0, time.UTC)
 
 // shop is a row of a box that runs what is promoted, and was heard a minute ago.
-func shop(n int, component, version string) fleet.Row {
-	return fleet.Row{Label: fmt.Sprintf("shop-%04d", n), Platform: "linux-amd64", Component: component, Channel: "stable",
-		Running: version, Target: version, State: fleet.Current, At: "x", AgeS: 60, Speaks: contract.Spoken}
+func shop(n int, component, version string) status.Row {
+	return status.Row{Label: fmt.Sprintf("shop-%04d", n), Platform: "linux-amd64", Component: component, Channel: "stable",
+		Running: version, Target: version, State: status.Current, At: "x", AgeS: 60, Speaks: contract.Spoken}
 }
 
 // in puts a row into another state.
-func in(r fleet.Row, state fleet.State, running string, why reason.Text) fleet.Row {
+func in(r status.Row, state status.State, running string, why reason.Text) status.Row {
 	r.State, r.Running, r.Reason = state, running, why
 	return r
 }
@@ -40,8 +44,8 @@ const crash = "gate: hello.service ended with exit status 3; its last lines: con
 	"see https://hello.example.com/docs/configuration for all that it needs to know"
 
 // fleetOf returns the rows of many boxes: most run what is promoted.
-func fleetOf(boxes int, change func(n int, r fleet.Row) fleet.Row) []fleet.Row {
-	var rows []fleet.Row
+func fleetOf(boxes int, change func(n int, r status.Row) status.Row) []status.Row {
+	var rows []status.Row
 	for n := 1; n <= boxes; n++ {
 		rows = append(rows, change(n, shop(n, "hello", "1.5.0")), shop(n, "sluice", "0.9.2"),
 			shop(n, "box", "2030-05-01.0907.k3xq7a"))
@@ -49,44 +53,44 @@ func fleetOf(boxes int, change func(n int, r fleet.Row) fleet.Row) []fleet.Row {
 	return rows
 }
 
-func well(_ int, r fleet.Row) fleet.Row { return r }
+func well(_ int, r status.Row) status.Row { return r }
 
-func oneFailed(n int, r fleet.Row) fleet.Row {
+func oneFailed(n int, r status.Row) status.Row {
 	if n == 2 {
-		return in(r, fleet.RolledBack, "1.4.1", crash)
+		return in(r, status.RolledBack, "1.4.1", crash)
 	}
 	return r
 }
 
-func fortyInTrouble(n int, r fleet.Row) fleet.Row {
+func fortyInTrouble(n int, r status.Row) status.Row {
 	switch {
 	case n%280 == 17:
-		return in(r, fleet.RolledBack, "1.4.1", crash)
+		return in(r, status.RolledBack, "1.4.1", crash)
 	case n == 4711 || n == 815:
 		r.AgeS = 3 * 3600
-		return in(r, fleet.Silent, "1.4.1", "silent: no heartbeat for 3h")
+		return in(r, status.Silent, "1.4.1", "silent: no heartbeat for 3h")
 	case n == 9000:
 		r.Late = true
-		return in(r, fleet.Waiting, "1.4.1", "no-space: the disk has 12 MB left, and this needs 80 MB")
+		return in(r, status.Waiting, "1.4.1", "no-space: the disk has 12 MB left, and this needs 80 MB")
 	case n == 9001:
-		return in(r, fleet.Refused, "1.4.1", "foreign-file: /etc/systemd/system/hello.service is there already")
+		return in(r, status.Refused, "1.4.1", "foreign-file: /etc/systemd/system/hello.service is there already")
 	case n%500 == 3:
-		return in(r, fleet.Rolling, "1.4.1", "rolling: proving itself, begun 12s ago")
+		return in(r, status.Rolling, "1.4.1", "rolling: proving itself, begun 12s ago")
 	}
 	return r
 }
 
 func status10k(p *screen.Page) { lookingAt(p, fleetOf(10_000, fortyInTrouble)) }
 
-func lookingAt(p *screen.Page, rows []fleet.Row, advice ...string) {
-	s := &looking{now: func() time.Time { return moment }}
-	s.show(p, seen{rows: rows, advice: advice, streams: streamsOf(rows), past: 30})
+func lookingAt(p *screen.Page, rows []status.Row, advice ...string) {
+	result := verb.StatusResult{Rows: rows, Advice: advice, Streams: streamsOf(rows), PastDays: 30}
+	statusView{StatusResult: result, now: moment}.show(p)
 }
 
-// streamsOf returns what fleet.Streams would of boxes that were on 1.4.1 before 1.5.0.
-func streamsOf(rows []fleet.Row) (out []fleet.Stream) {
+// streamsOf returns what status.Streams would of boxes that were on 1.4.1 before 1.5.0.
+func streamsOf(rows []status.Row) (out []status.Stream) {
 	for _, c := range []contract.Component{"hello", "sluice"} {
-		s := fleet.Stream{Target: contract.Target{Component: c, Channel: "stable"}, Release: "0.9.2",
+		s := status.Stream{Target: contract.Target{Component: c, Channel: "stable"}, Release: "0.9.2",
 			Since: moment.Add(-12 * 24 * time.Hour)}
 		counts := map[string]int{}
 		for _, r := range rows {
@@ -96,7 +100,7 @@ func streamsOf(rows []fleet.Row) (out []fleet.Stream) {
 			s.Release = contract.Version(r.Target)
 			s.Tally.Rows = append(s.Tally.Rows, r)
 			counts[r.Running]++
-			if r.State == fleet.Current {
+			if r.State == status.Current {
 				s.Tally.Done++
 			}
 		}
@@ -118,7 +122,7 @@ func streamsOf(rows []fleet.Row) (out []fleet.Stream) {
 				}
 			}
 			if c != "sluice" || counts[v] > 0 {
-				s.Versions = append(s.Versions, fleet.Version{Name: v, Boxes: counts[v], Past: past})
+				s.Versions = append(s.Versions, status.Version{Name: v, Boxes: counts[v], Past: past})
 			}
 		}
 		s.Left = 4 * time.Minute
@@ -128,19 +132,19 @@ func streamsOf(rows []fleet.Row) (out []fleet.Stream) {
 }
 
 // rolling shows how far nine boxes have come with a promote, some time after it.
-func rolling(after time.Duration, change func(n int, r fleet.Row) fleet.Row) func(p *screen.Page) {
+func rolling(after time.Duration, change func(n int, r status.Row) status.Row) func(p *screen.Page) {
 	pointer := contract.Pointer{Component: "hello", Channel: "stable", PromotedAt: contract.At(moment),
 		Payload: contract.PointerPayload{Spread: contract.Duration(4 * time.Minute)}}
 	pointer.Payload.Current.Version = "1.5.0"
-	n := fleet.Tally{}
+	n := status.Tally{}
 	for i := range 9 {
 		r := change(i, shop(i, "hello", "1.5.0"))
-		if n.Rows = append(n.Rows, r); r.State == fleet.Current {
+		if n.Rows = append(n.Rows, r); r.State == status.Current {
 			n.Done++
 		}
 	}
 	return func(p *screen.Page) {
-		waiting(p, &fleet.Followed{Shown: fleet.Shown{Pointer: pointer}, Tally: n}, moment.Add(after))
+		showFollowed(p, &verb.Followed{Head: repo.Head{Pointer: pointer}, Tally: n}, moment.Add(after))
 	}
 }
 
@@ -150,9 +154,9 @@ var screens = map[string]func(p *screen.Page){
 	"status-failed":  func(p *screen.Page) { lookingAt(p, fleetOf(3, oneFailed)) },
 	"status-trouble": status10k,
 	"status-rolls": func(p *screen.Page) {
-		lookingAt(p, fleetOf(12, func(n int, r fleet.Row) fleet.Row {
+		lookingAt(p, fleetOf(12, func(n int, r status.Row) status.Row {
 			if n > 7 {
-				return in(r, fleet.Waiting, "1.4.1", "spread")
+				return in(r, status.Waiting, "1.4.1", "spread")
 			}
 			return r
 		}))
@@ -167,47 +171,47 @@ var screens = map[string]func(p *screen.Page){
 		explain(p, rows, story, moment)
 	},
 	"question-update": func(p *screen.Page) {
-		says := []fleet.Proposal{proposal()}
-		propose(p, says[0], terms{}, moment)
-		p.Line(screen.Plain, "%s [y/N]", question(says, "s3://bucket/shops"))
+		says := []forecast.Proposal{proposal()}
+		showProposal(p, says[0], verb.Rollout{}, moment)
+		p.Line(screen.Plain, "%s [y/N]", promoteQuestion(bytes.NewBufferString("s3://bucket/shops"))(says))
 	},
 	"question-back": func(p *screen.Page) {
 		says := proposal()
 		says.From, says.To, says.Spread, says.Warnings = says.To, says.From, 0, nil
-		says.Data = &fleet.DataLeft{Boxes: says.Reaches[:2], Oldest: moment.Add(-50 * time.Hour)}
-		propose(p, says, terms{}, moment)
+		says.Data = &forecast.DataLeft{Boxes: says.Reaches[:2], Oldest: moment.Add(-50 * time.Hour)}
+		showProposal(p, says, verb.Rollout{}, moment)
 		says.Data.Returns = true
-		propose(p, says, terms{}, moment)
+		showProposal(p, says, verb.Rollout{}, moment)
 		for _, returns := range []bool{false, true} {
-			says.Data = &fleet.DataLeft{Returns: returns}
-			propose(p, says, terms{}, moment)
+			says.Data = &forecast.DataLeft{Returns: returns}
+			showProposal(p, says, verb.Rollout{}, moment)
 		}
 	},
 	"question-nobody": func(p *screen.Page) {
-		propose(p, fleet.Proposal{Target: contract.Target{Component: "hello", Channel: "stabel"}, To: "1.5.0",
-			Followed: []contract.Channel{"canary", "stable"}}, terms{}, moment)
+		showProposal(p, forecast.Proposal{Target: contract.Target{Component: "hello", Channel: "stabel"}, To: "1.5.0",
+			Followed: []contract.Channel{"canary", "stable"}}, verb.Rollout{}, moment)
 	},
 	"question-set": func(p *screen.Page) {
 		says := proposal()
 		says.Changes = []string{"hello.PORT: 8080 → 8081", "All of them then follow hello=stable."}
 		says.Warnings = nil
-		says.Effects = effects(says.Reaches, fleet.Effect{To: "1.4.1", Restarts: []string{"hello.service"}})
+		says.Effects = effects(says.Reaches, forecast.Effect{To: "1.4.1", Restarts: []string{"hello.service"}})
 		says.Readers = []contract.Label{"shop-0001", "shop-0002", "shop-0003", "shop-0004", "till-0001", "till-0002"}
-		propose(p, says, terms{}, moment)
+		showProposal(p, says, verb.Rollout{}, moment)
 	},
-	"wait-value": rolling(2*time.Second, func(n int, r fleet.Row) fleet.Row {
+	"wait-value": rolling(2*time.Second, func(n int, r status.Row) status.Row {
 		if n < 2 {
-			return in(r, fleet.Waiting, "1.4.1", "needs: hello 1.5.0 needs a value for PASSWORD: run 'sluice set "+
+			return in(r, status.Waiting, "1.4.1", "needs: hello 1.5.0 needs a value for PASSWORD: run 'sluice set "+
 				"hello.PASSWORD -secret'")
 		}
-		return in(r, fleet.Waiting, "1.4.1", "spread")
+		return in(r, status.Waiting, "1.4.1", "spread")
 	}),
 	"question-remove": func(p *screen.Page) {
 		says := proposal()
 		says.Changes = []string{"hello: stable → none", "All of them then follow nothing but Sluice."}
 		says.Warnings, says.Held, says.Silent, says.Old = nil, nil, nil, nil
-		says.Effects = effects(says.Reaches, fleet.Effect{Stops: []string{"hello.service"}, Window: "Sun 02:00 3h"})
-		propose(p, says, terms{}, moment)
+		says.Effects = effects(says.Reaches, forecast.Effect{Stops: []string{"hello.service"}, Window: "Sun 02:00 3h"})
+		showProposal(p, says, verb.Rollout{}, moment)
 	},
 	"question-window": func(p *screen.Page) {
 		says := proposal()
@@ -215,40 +219,40 @@ var screens = map[string]func(p *screen.Page){
 			for i := range says.Effects {
 				says.Effects[i].Window = map[bool]string{true: "Sun 02:00 3h"}[i < boxes]
 			}
-			propose(p, says, terms{}, moment)
+			showProposal(p, says, verb.Rollout{}, moment)
 		}
 	},
 	"question-mixed": func(p *screen.Page) {
 		says := proposal()
-		says.Effects = effects(says.Reaches, fleet.Effect{To: says.To, Reloads: []string{"hello.service"},
+		says.Effects = effects(says.Reaches, forecast.Effect{To: says.To, Reloads: []string{"hello.service"},
 			Unread: []string{"etc/conf.d/new.conf"}})
 		says.Effects[1].Restarts = []string{"hello-worker.service"}
 		says.Effects[2].Starts = []string{"hello-worker.service"}
-		says.Effects[3].Waits = []fleet.Obstacle{{Code: reason.Needs, Detail: "hello 1.5.0 needs db 16.3, which this box " +
-			"does not run"}}
+		says.Effects[3].Waits = []forecast.Obstacle{{Code: reason.Needs, Detail: "hello 1.5.0 needs db 16.3, which " +
+			"this box does not run"}}
 		says.Effects[4].Unsure = []string{"what hello 0.9 consists of is not known here, so less may restart"}
-		propose(p, says, terms{}, moment)
-		says.Effects = effects(says.Reaches, fleet.Effect{To: says.To})
-		propose(p, says, terms{}, moment)
+		showProposal(p, says, verb.Rollout{}, moment)
+		says.Effects = effects(says.Reaches, forecast.Effect{To: says.To})
+		showProposal(p, says, verb.Rollout{}, moment)
 	},
-	"wait-begin": rolling(2*time.Second, func(n int, r fleet.Row) fleet.Row {
+	"wait-begin": rolling(2*time.Second, func(n int, r status.Row) status.Row {
 		if n == 8 {
-			return in(r, fleet.Waiting, "1.4.1", "unseen: last seen 3m ago, has not heard of it")
+			return in(r, status.Waiting, "1.4.1", "unseen: last seen 3m ago, has not heard of it")
 		}
-		return in(r, fleet.Waiting, "1.4.1", "spread")
+		return in(r, status.Waiting, "1.4.1", "spread")
 	}),
-	"wait-middle": rolling(100*time.Second, func(n int, r fleet.Row) fleet.Row {
+	"wait-middle": rolling(100*time.Second, func(n int, r status.Row) status.Row {
 		switch {
 		case n == 1:
-			return in(r, fleet.RolledBack, "1.4.1", crash)
+			return in(r, status.RolledBack, "1.4.1", crash)
 		case n < 4:
 			return r
 		case n == 4:
-			return in(r, fleet.Rolling, "1.4.1", "rolling: proving itself, begun 12s ago")
+			return in(r, status.Rolling, "1.4.1", "rolling: proving itself, begun 12s ago")
 		case n == 8:
-			return in(r, fleet.Waiting, "1.4.1", "unseen: last seen 5m ago, has not heard of it")
+			return in(r, status.Waiting, "1.4.1", "unseen: last seen 5m ago, has not heard of it")
 		}
-		return in(r, fleet.Waiting, "1.4.1", "spread")
+		return in(r, status.Waiting, "1.4.1", "spread")
 	}),
 	"wait-end": rolling(5*time.Minute, well),
 	"history": func(p *screen.Page) {
@@ -276,24 +280,24 @@ var screens = map[string]func(p *screen.Page){
 	},
 }
 
-func proposal() fleet.Proposal {
-	p := fleet.Proposal{Target: contract.Target{Component: "hello", Channel: "stable"}, From: "1.4.1", To: "1.5.0",
-		Spread:   fleet.Spread(9),
+func proposal() forecast.Proposal {
+	p := forecast.Proposal{Target: contract.Target{Component: "hello", Channel: "stable"}, From: "1.4.1", To: "1.5.0",
+		Spread:   forecast.Spread(9),
 		Warnings: []string{"hello 1.5.0 was never on channel canary"}}
 	for n := range 9 {
 		p.Reaches = append(p.Reaches, shop(n+1, "hello", "1.4.1"))
 	}
-	p.Held = []fleet.Row{shop(10, "hello", "1.4.1")}
+	p.Held = []status.Row{shop(10, "hello", "1.4.1")}
 	silent := shop(11, "hello", "1.4.1")
 	silent.AgeS = 3 * 24 * 3600
-	p.Silent = []fleet.Row{silent}
-	p.Old = []fleet.Row{shop(12, "hello", "1.2.0")}
-	p.Effects = effects(p.Reaches, fleet.Effect{To: p.To, Restarts: []string{"hello.service", "hello-worker.service"}})
+	p.Silent = []status.Row{silent}
+	p.Old = []status.Row{shop(12, "hello", "1.2.0")}
+	p.Effects = effects(p.Reaches, forecast.Effect{To: p.To, Restarts: []string{"hello.service", "hello-worker.service"}})
 	return p
 }
 
 // effects returns the same effect for each box.
-func effects(boxes []fleet.Row, e fleet.Effect) (all fleet.Effects) {
+func effects(boxes []status.Row, e forecast.Effect) (all forecast.Effects) {
 	for _, r := range boxes {
 		e.Label = contract.Label(r.Label)
 		e.Component = contract.Component(r.Component)
@@ -329,7 +333,7 @@ func TestPlanHasAZone(t *testing.T) {
 	time.Local = time.FixedZone("EST", -5*60*60)
 	p, said := &screen.Page{Window: screen.Window{Width: 80}}, &strings.Builder{}
 	at := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
-	schedule(p, []fleet.Slot{{Label: "shop-1", At: contract.At(at)}}, contract.At(at))
+	schedule(p, []forecast.Slot{{Label: "shop-1", At: contract.At(at)}}, contract.At(at))
 	if err := p.Print(said); err != nil || !strings.Contains(said.String(), "07:00:00 EST") {
 		t.Errorf("%s, %v", said, err)
 	}

@@ -2,149 +2,137 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/ui/screen"
 )
 
-// read opens the deployment for a verb that changes nothing. It can go on with what this
-// build is able to read.
-func (a *access) read(ctx context.Context) (*fleet.Operator, error) {
-	op, err := a.open(ctx)
-	if contract.IsUpgrade(err) && op != nil {
-		program.Eprintf("%s\n", "needs a newer sluice: "+err.Error())
-		err = nil
-	}
-	return op, err
+// statusFlags are those of `sluice status`.
+type statusFlags struct {
+	*access
+	json, all, check, watch bool
+	html, channel           string
+	monitor                 *monitorFlags
 }
 
-func status() *ffcli.Command {
-	s := &looking{access: newAccess("status"), now: time.Now}
-	s.set.BoolVar(&s.json, "json", false, "print JSON")
-	s.set.BoolVar(&s.all, "all", false, "show all boxes, also if there are many, and nothing is wrong with them")
-	s.set.BoolVar(&s.check, "check", false, "exit 1 if a box needs attention, or a document expires soon")
-	s.set.BoolVar(&s.watch, "watch", false, "look again every two seconds, until you stop it")
-	s.set.StringVar(&s.html, "html", "", "write a page for browsers into this `folder` or store")
-	s.monitor = newMonitor(s.set)
-	formerChannelFlag(s.set, &s.channel)
+func statusVerb() *ffcli.Command {
+	f := &statusFlags{access: newAccess("status")}
+	f.set.BoolVar(&f.json, "json", false, "print JSON")
+	f.set.BoolVar(&f.all, "all", false, "show all boxes, also if there are many, and nothing is wrong with them")
+	f.set.BoolVar(&f.check, "check", false, "exit 1 if a box needs attention, or a document expires soon")
+	f.set.BoolVar(&f.watch, "watch", false, "refresh every two seconds, until you stop it")
+	f.set.StringVar(&f.html, "html", "", "write a page for browsers into this `folder` or store")
+	f.monitor = newMonitorFlags(f.set)
+	formerChannelFlag(f.set, &f.channel)
 	return &ffcli.Command{Name: "status", ShortHelp: "show which boxes need you, and what the others run",
 		ShortUsage: "sluice status [WORD...] [-all] [-watch | -check | -json]\n" +
 			"  sluice status [-watch] -html FOLDER\n" +
 			"  sluice status [-watch] -notify URL | -exec COMMAND\n" +
-			"  sluice status [-watch] -fleet-metrics FILE", FlagSet: s.set,
+			"  sluice status [-watch] -fleet-metrics FILE", FlagSet: f.set,
 		LongHelp: "Words show only some boxes: those of a component, a channel, a version, a state, a reason, a platform,\n" +
 			"or with a part of their name. 'sluice status hello 1.5.0' shows who runs that.",
-		Exec: s.run}
+		Exec: f.run}
 }
 
-// looking is one run of `sluice status`.
-type looking struct {
-	*access
-	words                   []string
-	json, all, check, watch bool
-	html, channel           string
-	now                     func() time.Time
-	monitor                 *monitor
-}
-
-// seen is what there is to see.
-type seen struct {
-	rows             []fleet.Row
-	streams          []fleet.Stream
-	past             int // days, of the streams
-	advice, expiries []string
-}
-
-func (s *looking) look(ctx context.Context, op *fleet.Operator) (seen, error) {
-	all, err := op.Status(ctx)
-	if err != nil {
-		return seen{}, err
-	}
-	shown, err := fleet.Find(all, s.words)
-	if err != nil {
-		return seen{}, err
-	}
-	if s.channel != "" {
-		shown = slices.DeleteFunc(slices.Clone(shown), func(r fleet.Row) bool { return r.Channel != s.channel })
-	}
-	now := seen{rows: shown, advice: op.Advice(all), expiries: fleet.Expiries(shown, op.Trust, s.now())}
-	now.streams, now.past = fleet.Streams(shown, s.now())
-	if len(s.words) == 0 && s.channel == "" {
-		now.streams = append(now.streams, op.Unfollowed(ctx, now.streams)...)
-	}
-	return now, nil
-}
-
-func (s *looking) run(ctx context.Context, words []string) error {
-	s.words = words
-	if m := s.monitor; m.notifies() || m.metrics != "" {
-		switch {
-		case len(words) == 0 && s.channel == "" && s.html == "" && !s.json && !s.check:
-			return m.run(ctx, s.surveyor(), s.watch)
-		case m.notifies():
-			return outcome.Usage("-notify and -exec tell of all boxes, and print no table: leave out words, -html, -json and " +
-				"-check")
-		}
+func (f *statusFlags) run(ctx context.Context, words []string) error {
+	monitors := f.monitor.notifies() || f.monitor.metrics != ""
+	wantsRows := len(words) > 0 || f.channel != "" || f.html != "" || f.json || f.check
+	switch {
+	case wantsRows && f.monitor.notifies():
+		return outcome.Usage("-notify and -exec tell of all boxes, and print no table: leave out words, -html, -json and " +
+			"-check")
+	case wantsRows && monitors:
 		return outcome.Usage("-fleet-metrics counts all boxes, and prints no table: leave out words, -html, -json and -check")
-	}
-	if s.watch && s.check {
+	case monitors:
+		warnUnused(f.set, "without a table", "all")
+		return f.monitor.forDeployment(ctx, f.deployment).run(ctx, f.surveyor(), f.watch)
+	case f.watch && f.check:
 		return outcome.Usage("-watch never ends, so it has no exit status to check: leave out -watch or -check")
-	}
-	if s.html != "" && (s.json || s.check) {
+	case f.html != "" && (f.json || f.check):
 		return outcome.Usage("-html writes a page and prints nothing: leave out -json and -check")
 	}
-	op, err := s.read(ctx)
+	s, err := f.read(ctx)
 	if err != nil {
 		return err
 	}
-	s.nameOtherFleets()
+	f.nameOtherFleets(s.Home)
+	_, remote := caller()
+	request := verb.Status{Words: words, Channel: f.channel, Remote: remote || f.html != ""}
 	switch {
-	case s.html != "":
-		return s.publish(ctx, op)
-	case s.watch && s.json:
-		return again(ctx, watchEvery, func() error { return s.printOnce(ctx, op) })
-	case s.watch:
-		return s.follow(ctx, op)
+	case f.html != "":
+		return f.publish(ctx, s.Repo, request)
+	case f.watch && f.json:
+		return again(ctx, watchEvery, func() error { return f.print(f.look(ctx, s.Repo, request)) })
+	case f.watch:
+		return f.follow(ctx, s.Repo, request)
 	}
-	return s.printOnce(ctx, op)
+	result, err := request.Read(ctx, s)
+	if err := f.print(f.view(request, result), err); err != nil || !f.check {
+		return err
+	}
+	return result.Problem()
 }
 
-// printOnce looks at the boxes and prints what it sees. With -check it fails if they need attention.
-func (s *looking) printOnce(ctx context.Context, op *fleet.Operator) error {
-	now, err := s.look(ctx, op)
+func (f *statusFlags) view(request verb.Status, result verb.StatusResult) statusView {
+	return statusView{StatusResult: result, all: f.all || len(request.Words) > 0, now: time.Now()}
+}
+
+// look reads a new snapshot: while a command runs, other keys may come to sign.
+func (f *statusFlags) look(ctx context.Context, r *repo.Repo, request verb.Status) (statusView, error) {
+	s, err := readable(r.Snapshot(ctx))
+	if err != nil {
+		return statusView{}, err
+	}
+	result, err := request.Read(ctx, s)
+	return f.view(request, result), err
+}
+
+// print prints a view, unless it could not be had.
+func (f *statusFlags) print(view statusView, err error) error {
 	if err != nil {
 		return err
 	}
-	if s.json {
-		err = program.PrintJSON(contract.EncodeJSON(map[string]any{"schema": contract.One, "boxes": now.rows}))
-		for _, line := range now.expiries {
-			program.Eprintf("%s\n", line)
+	if f.json {
+		err = program.PrintJSON(contract.EncodeJSON(map[string]any{"schema": contract.One, "boxes": view.Rows}))
+		for _, line := range view.Expiries {
+			tell(line)
 		}
-	} else {
-		p := screen.On(os.Stdout)
-		s.show(p, now)
-		err = p.Print(os.Stdout)
+		return err
 	}
-	need := 0
-	for _, r := range now.rows {
-		if r.NeedsPerson() {
-			need++
+	page := screen.On(os.Stdout)
+	view.show(page)
+	return page.Print(os.Stdout)
+}
+
+// follow shows the boxes until it is stopped. A store that is away may answer the next time.
+func (f *statusFlags) follow(ctx context.Context, r *repo.Repo, request verb.Status) error {
+	live := screen.NewLive(os.Stdout)
+	return again(ctx, watchEvery, func() error {
+		var notices []string // nothing else may print there
+		view, err := f.look(ctx, r.WithNotice(func(text string) { notices = append(notices, text) }), request)
+		if ctx.Err() != nil {
+			return err
 		}
-	}
-	if err == nil && s.check && need+len(now.expiries) > 0 {
-		return fmt.Errorf("%d of %d rows need attention; %d documents have expired or expire soon", need, len(now.rows),
-			len(now.expiries))
-	}
-	return err
+		if err != nil {
+			notices = append(notices, err.Error())
+		}
+		return live.Draw(func(p *screen.Page) {
+			if err == nil {
+				view.show(p)
+			}
+			for _, text := range notices {
+				p.Line(screen.Plain, "%s", text)
+			}
+		})
+	})
 }
 
 // watchEvery is how often -watch reads the store.
@@ -163,28 +151,4 @@ func again(ctx context.Context, pause time.Duration, step func() error) error {
 		case <-time.After(pause):
 		}
 	}
-}
-
-// follow shows the boxes until it is stopped. A store that is away may answer the next time.
-func (s *looking) follow(ctx context.Context, op *fleet.Operator) error {
-	view := screen.NewLive(os.Stdout)
-	return again(ctx, watchEvery, func() error {
-		var told []string // nothing else may print there
-		op.Tell = func(text string) { told = append(told, text) }
-		now, err := s.look(ctx, op)
-		if ctx.Err() != nil {
-			return err
-		}
-		if err != nil {
-			told = append(told, err.Error())
-		}
-		return view.Draw(func(p *screen.Page) {
-			if err == nil {
-				s.show(p, now)
-			}
-			for _, text := range told {
-				p.Line(screen.Plain, "%s", text)
-			}
-		})
-	})
 }

@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
-	"sluice/internal/program"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/status"
+	"sluice/internal/operator/verb"
 	"sluice/internal/store"
 )
 
@@ -40,26 +41,25 @@ func TestAWatchCanBeStoppedDuringALook(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(t.TempDir(), "home")
-	t.Cleanup(program.Later.Wait) // it writes there
-	home, err := fleet.Init(t.Context(), s, dir, contract.Deployment{Schema: contract.One, Store: url,
+	home, err := verb.CreateDeployment(t.Context(), s, dir, contract.Deployment{Schema: contract.One, Store: url,
 		Components: map[contract.Component]contract.Channel{"sluice": "stable"}}, nil, key, spare, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, watch := range map[string]func(*looking, context.Context, *fleet.Operator) error{
-		"the table": (*looking).follow, "-html": (*looking).publish,
-		"-notify": func(_ *looking, ctx context.Context, op *fleet.Operator) error {
-			survey := func(ctx context.Context) (fleet.Survey, error) { return op.Survey(ctx), nil }
-			return (&monitor{command: "false"}).run(ctx, survey, true)
+	f := &statusFlags{html: t.TempDir(), watch: true}
+	for name, watch := range map[string]func(context.Context, *repo.Repo, verb.Status) error{
+		"the table": f.follow, "-html": f.publish,
+		"-notify": func(ctx context.Context, r *repo.Repo, _ verb.Status) error {
+			survey := func(ctx context.Context) (status.Survey, error) {
+				snapshot, err := r.Snapshot(ctx)
+				return verb.Survey(ctx, snapshot), err
+			}
+			return (&monitor{monitorFlags: monitorFlags{command: "false"}}).run(ctx, survey, true)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
-			op, err := fleet.Open(ctx, home, stopping{s, stop})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := watch(&looking{html: t.TempDir(), watch: true, now: time.Now}, ctx, op); err != nil {
+			if err := watch(ctx, repo.NewRepo(home, stopping{s, stop}), verb.Status{}); err != nil {
 				t.Error(err)
 			}
 			if ctx.Err() == nil {

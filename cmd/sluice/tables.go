@@ -10,14 +10,16 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/status"
+	"sluice/internal/operator/verb"
+	"sluice/internal/phrase"
 	"sluice/internal/ui/screen"
 )
 
 // tones are the colours of rows.
-var tones = map[fleet.Health]screen.Tone{fleet.NeedsPerson: screen.Bad, fleet.Updating: screen.Busy,
-	fleet.Pending: screen.Busy,
-	fleet.Healthy: screen.Good}
+var tones = map[status.Health]screen.Tone{status.NeedsPerson: screen.Bad, status.Updating: screen.Busy,
+	status.Pending: screen.Busy,
+	status.Healthy: screen.Good}
 
 // download is the column for what a box has downloaded for a promote.
 var download = screen.Column{Title: "DOWNLOAD"}
@@ -32,7 +34,7 @@ func downloaded(bytes int64) string {
 
 // boxTable shows what boxes run. Each group of rows is one row, if there are too many to name them. The platform
 // is shown if the boxes of all differ in it: those in the table may be only the ones that have trouble.
-func boxTable(groups [][]fleet.Row, all []fleet.Row, now time.Time) screen.Table {
+func boxTable(groups [][]status.Row, all []status.Row, now time.Time) screen.Table {
 	t := screen.Table{Most: noteLines, Columns: []screen.Column{{Title: "BOX", Gives: true},
 		{Title: "COMPONENT", Gives: true}, {Title: "CHANNEL", Gives: true}, {Title: "VERSION", Gives: true},
 		{Title: "STATE", Toned: true}, {Title: "SEEN"}, download, {Title: "PLATFORM"}}}
@@ -73,7 +75,7 @@ func boxTable(groups [][]fleet.Row, all []fleet.Row, now time.Time) screen.Table
 }
 
 // countPlatforms returns how many platforms some boxes report.
-func countPlatforms(rows []fleet.Row) int {
+func countPlatforms(rows []status.Row) int {
 	found := map[string]bool{}
 	for i := range rows {
 		found[rows[i].Platform] = true
@@ -83,7 +85,7 @@ func countPlatforms(rows []fleet.Row) int {
 }
 
 // rollTable shows how far releases have come that roll.
-func rollTable(streams []fleet.Stream) screen.Table {
+func rollTable(streams []status.Stream) screen.Table {
 	t := screen.Table{Columns: []screen.Column{{Title: "RELEASE", Gives: true}, {Title: "BOXES", Toned: true, Gives: true},
 		{Title: "LEFT"}}}
 	for _, s := range streams {
@@ -91,28 +93,20 @@ func rollTable(streams []fleet.Stream) screen.Table {
 			continue
 		}
 		row := screen.Row{Tone: screen.Busy, Done: s.Tally.Done, Of: len(s.Tally.Rows),
-			Cells: []string{what(s.Target, string(s.Release)), s.Tally.String(), ""},
+			Cells: []string{status.PromoteName(s.Target, string(s.Release)), s.Tally.String(), ""},
 			Link:  screen.Ask("status", string(s.Component), string(s.Channel)),
 			Do:    offers(s.Target, screen.Do{Text: "Halt", Args: aimed(s.Target, "rollback", string(s.Component))})}
 		if s.Left > 0 {
-			row.Cells[2] = "about " + screen.Short(s.Left)
+			row.Cells[2] = "about " + phrase.Short(s.Left)
 		}
 		t.Rows = append(t.Rows, row)
 	}
 	return t
 }
 
-// what names a release that is promoted. The versions of setups say nothing to anybody.
-func what(t contract.Target, version string) string {
-	if t.Component == layout.Box {
-		return "setup of " + string(t.Channel)
-	}
-	return fmt.Sprintf("%s %s on %s", t.Component, version, t.Channel)
-}
-
 // aimed is a command for a channel.
 func aimed(t contract.Target, args ...string) []string {
-	if t.Channel != defaultChannel {
+	if t.Channel != verb.DefaultChannel {
 		args = append(args, "-channel", string(t.Channel))
 	}
 	return args
@@ -120,14 +114,14 @@ func aimed(t contract.Target, args ...string) []string {
 
 // streamTable shows what is promoted, and how many boxes run it. drawn says that there are charts, whose text has the
 // numbers.
-func streamTable(streams []fleet.Stream, now time.Time, past int, drawn bool) screen.Table {
+func streamTable(streams []status.Stream, now time.Time, past int, drawn bool) screen.Table {
 	title := strings.Replace(fmt.Sprintf("LAST %d DAYS", past), " 1 DAYS", " DAY", 1)
 	t := screen.Table{Past: title, Columns: []screen.Column{
 		{Title: "COMPONENT", Gives: true}, {Title: "CHANNEL", Gives: true}, {Title: "RELEASE", Gives: true},
 		{Title: "SINCE"}, {Title: "BOXES", Gives: true}}}
 	stable := map[contract.Component]contract.Version{}
 	for _, s := range streams {
-		if s.Channel == defaultChannel {
+		if s.Channel == verb.DefaultChannel {
 			stable[s.Component] = s.Release
 		}
 	}
@@ -136,7 +130,7 @@ func streamTable(streams []fleet.Stream, now time.Time, past int, drawn bool) sc
 			continue
 		}
 		row := screen.Row{Cells: []string{string(s.Component), string(s.Channel), string(s.Release),
-			screen.When(s.Since, now), ""}, Link: screen.Ask("history", string(s.Component))}
+			phrase.When(s.Since, now), ""}, Link: screen.Ask("history", string(s.Component))}
 		var run []string
 		chart := &screen.Chart{}
 		for _, v := range s.Versions {
@@ -160,11 +154,12 @@ func streamTable(streams []fleet.Stream, now time.Time, past int, drawn bool) sc
 		case drawn:
 			row.Chart = chart
 		default:
-			row.Cells[4] = some(run, maxNamed)
+			row.Cells[4] = phrase.Some(run, maxNamed)
 		}
 		if to := stable[s.Component]; to != "" && to != s.Release {
-			row.Do = offers(contract.Target{Component: s.Component, Channel: defaultChannel}, screen.Do{Text: "Promote to " +
-				string(defaultChannel), Args: []string{"update", string(s.Component), "-from", string(s.Channel)}})
+			row.Do = offers(contract.Target{Component: s.Component, Channel: verb.DefaultChannel},
+				screen.Do{Text: "Promote to " + string(verb.DefaultChannel),
+					Args: []string{"update", string(s.Component), "-from", string(s.Channel)}})
 		}
 		row.Do = append(row.Do, offers(s.Target, screen.Do{Text: "Roll back",
 			Args: aimed(s.Target, "rollback", string(s.Component))})...)
@@ -174,7 +169,7 @@ func streamTable(streams []fleet.Stream, now time.Time, past int, drawn bool) sc
 }
 
 // apart makes a group of each row.
-func apart(rows []fleet.Row) (groups [][]fleet.Row) {
+func apart(rows []status.Row) (groups [][]status.Row) {
 	for i := range rows {
 		groups = append(groups, rows[i:i+1])
 	}
@@ -191,36 +186,24 @@ const maxNamed = 3
 const maxReaders = 50
 
 // names names boxes: "shop-1, shop-2, shop-3 and 9 more".
-func names(rows []fleet.Row) string { return some(labels(rows), maxNamed) }
+func names(rows []status.Row) string { return phrase.Some(labels(rows), maxNamed) }
 
 // boxes is some, and says first how many there are, if there are several.
 func boxes[T ~string](names []T, most int) string {
 	if len(names) == 1 {
 		return string(names[0])
 	}
-	return fmt.Sprintf("%d boxes: %s", len(names), some(names, most))
+	return fmt.Sprintf("%d boxes: %s", len(names), phrase.Some(names, most))
 }
 
-func some[T ~string](names []T, most int) string {
-	var said []string
-	for _, name := range names[:min(len(names), most)] {
-		said = append(said, string(name))
-	}
-	text := strings.Join(said, ", ")
-	if more := len(names) - most; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
-}
-
-func labels(rows []fleet.Row) (out []string) {
+func labels(rows []status.Row) (out []string) {
 	for _, r := range rows {
 		out = append(out, r.Label)
 	}
 	return out
 }
 
-func boxName(r fleet.Row) string {
+func boxName(r status.Row) string {
 	name := strings.TrimPrefix(r.Fleet+"/"+r.Label, "/")
 	if r.New {
 		name += " (new)"

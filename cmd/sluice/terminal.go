@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
 
+	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 )
@@ -40,12 +42,28 @@ func progress(label string) (done func(n, total int64), end func()) {
 	}
 }
 
-// typed reads a secret: from the person at the terminal, who does not see it, or else all of standard
+// terminalProgress shows at a terminal how far a verb is.
+type terminalProgress struct{}
+
+func (terminalProgress) Copy(label string) (func(done, total int64), func()) { return progress(label) }
+func (terminalProgress) Status(text string)                                  { program.Status("%s", text) }
+
+// piped is what pipedInput has read so far.
+var piped bytes.Buffer
+
+// pipedInput returns standard input from its beginning, each time: with `-deployment all`, each deployment gets the
+// secret. It ends after a byte more than a secret may have.
+func pipedInput() io.Reader {
+	again := io.MultiReader(bytes.NewReader(piped.Bytes()), io.TeeReader(os.Stdin, &piped))
+	return io.LimitReader(again, contract.MaxSecret+1)
+}
+
+// readSecret reads a secret: from the person at the terminal, who does not see it, or else all of standard
 // input.
-func typed(ctx context.Context, name string, limit int) (text []byte, err error) {
+func readSecret(ctx context.Context, name string, limit int) (text []byte, err error) {
 	in := int(os.Stdin.Fd())
 	if !term.IsTerminal(in) {
-		text, err = io.ReadAll(io.LimitReader(os.Stdin, int64(limit)+1))
+		text, err = io.ReadAll(pipedInput())
 	} else {
 		state, serr := term.GetState(in)
 		if serr != nil {

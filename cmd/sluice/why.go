@@ -11,7 +11,8 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/status"
+	"sluice/internal/operator/verb"
 	"sluice/internal/program"
 	"sluice/internal/reason"
 	"sluice/internal/ui/screen"
@@ -25,32 +26,32 @@ func why() *ffcli.Command {
 	return &ffcli.Command{Name: "why", ShortHelp: "explain one box: its state, the reason, and what to do",
 		ShortUsage: "sluice why LABEL|FLEET/LABEL", FlagSet: set,
 		Exec: program.Operand("give one box: sluice why LABEL", func(ctx context.Context, name string) error {
-			op, err := a.read(ctx)
+			snapshot, err := a.read(ctx)
 			if err != nil {
 				return err
 			}
-			rows, err := op.StatusOf(ctx, name)
+			rows, err := verb.StatusOf(ctx, snapshot, name)
 			if err != nil {
 				return err
 			}
 			logs := ""
 			if slices.ContainsFunc(rows, needsExplaining) {
-				var noKey error
-				op.Keys, noKey = privateKeys(a.keys)
-				if logs, err = op.Logs(ctx, contract.Label(rows[0].Label)); err != nil { // there is something to decrypt
+				var noKey error // it matters only if there is something to decrypt
+				snapshot.Keys, noKey = a.signingKeys(snapshot.Home)
+				if logs, err = verb.Logs(ctx, snapshot, contract.Label(rows[0].Label)); err != nil {
 					program.Eprintf("its logs can't be read: %s\n", cmp.Or(noKey, err).Error())
 				}
 			}
 			if *asJSON {
 				out := []map[string]any{}
 				for _, r := range rows {
-					out = append(out, map[string]any{"row": r, "code": r.Code(), "means": r.Why().Means, "do": r.Why().Do,
-						"logs": logs})
+					out = append(out, map[string]any{"schema": contract.One, "row": r, "code": r.Code(),
+						"means": r.Why().Means, "do": r.Why().Do, "logs": logs})
 				}
 				return program.PrintJSON(contract.EncodeJSON(out))
 			}
 			p := screen.On(os.Stdout)
-			explain(p, rows, fleet.Story(rows), time.Now())
+			explain(p, rows, status.BoxHistory(rows), time.Now())
 			if logs != "" {
 				p.Line(screen.Plain, "What the service that failed last logged:")
 				p.Text(strings.TrimSpace(logs))
@@ -60,17 +61,19 @@ func why() *ffcli.Command {
 }
 
 // needsExplaining reports whether there is more to say of a row than that it is healthy.
-func needsExplaining(r fleet.Row) bool { return r.Verdict().Health != fleet.Healthy || r.Reason != "" }
+func needsExplaining(r status.Row) bool {
+	return r.Verdict().Health != status.Healthy || r.Reason != ""
+}
 
 // maxStory is how many promotes `sluice why` shows. `sluice history -box` shows all that a box tells.
 const maxStory = 6
 
 // explain shows what is to know of one box.
-func explain(p *screen.Page, rows []fleet.Row, story []fleet.BoxChange, now time.Time) {
+func explain(p *screen.Page, rows []status.Row, story []status.BoxChange, now time.Time) {
 	p.Heading(boxName(rows[0]))
 	p.Line(screen.Plain, "%s was last seen %s.", boxName(rows[0]), rows[0].Seen(now))
 	var well []string
-	for _, r := range fleet.ByHealth(rows) {
+	for _, r := range status.ByHealth(rows) {
 		if !needsExplaining(r) {
 			well = append(well, r.Component+" "+r.Running)
 			continue
@@ -92,7 +95,7 @@ func explain(p *screen.Page, rows []fleet.Row, story []fleet.BoxChange, now time
 }
 
 // explainReasons explains the most important reason of a row, and each other one that needs a person.
-func explainReasons(p *screen.Page, r fleet.Row) {
+func explainReasons(p *screen.Page, r status.Row) {
 	type section struct {
 		code    reason.Code
 		reasons reason.List

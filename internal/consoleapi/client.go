@@ -276,14 +276,14 @@ func (c *Client) insist(ctx context.Context, method, path string, body []byte) {
 func lost(status int) error {
 	switch status {
 	case http.StatusNotFound, http.StatusGone:
-		return errors.New("the console was started anew, or has lost some of the output")
+		return errors.New("the console was restarted, or has lost some of the output")
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return errToken
 	}
 	return nil
 }
 
-var errToken = errors.New("your token does not count any more")
+var errToken = errors.New("your token is no longer valid")
 
 // A tail reads what a job writes, over as many requests as it takes.
 type tail struct {

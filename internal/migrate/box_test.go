@@ -18,7 +18,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/profile"
 	"sluice/internal/systemd"
 	"sluice/test/fault"
 	"sluice/test/recorder"
@@ -53,7 +53,7 @@ func newOldBox(t *testing.T, o operator) *oldBox {
 	tree.Link(t, string(b.root), old("box"))
 	check(t, os.RemoveAll(b.root.Join("/run")))
 	var err error
-	b.deployment, err = fleet.ReadDeployment(o.deploymentFile())
+	b.deployment, err = profile.ReadDeployment(o.deploymentFile())
 	check(t, err)
 	// A store of its own, since all copies have one name.
 	tree.Link(t, filepath.Join(dir, "store"), o.path("new"))
@@ -261,7 +261,7 @@ func TestConversionIsRefused(t *testing.T) {
 			other := operator{b.t, tree.InMemory(b.t)}
 			other.ok("init", "-store", "file://"+other.dir)
 			var err error
-			b.deployment, err = fleet.ReadDeployment(other.deploymentFile())
+			b.deployment, err = profile.ReadDeployment(other.deploymentFile())
 			check(b.t, err)
 		},
 		"the keys in this file are older": func(b *oldBox) { // the store has lost the document that removed a key
@@ -270,7 +270,7 @@ func TestConversionIsRefused(t *testing.T) {
 			check(b.t, os.RemoveAll(stale.path("old", contract.PointersPrefix)))
 			stale.ok(with(with(stale.migration(), old("daily.key"), old("first.key")), old("spare.key"), old("first.key"))...)
 			var err error
-			b.deployment, err = fleet.ReadDeployment(stale.deploymentFile())
+			b.deployment, err = profile.ReadDeployment(stale.deploymentFile())
 			check(b.t, err)
 			check(b.t, os.Remove(b.root.TrustFile("hello", 2))) // so that it has a key in common
 		},

@@ -11,7 +11,10 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/rotate"
+	"sluice/internal/operator/setups"
 	"sluice/internal/store"
 	"sluice/internal/token"
 	"sluice/internal/trust"
@@ -21,7 +24,7 @@ import (
 //
 // The store's trust document comes last. Until it is there, the store holds no deployment for any verb or box, so a
 // run that is killed leaves nothing that anybody acts on, and the next one writes all of it again.
-func (p *Plan) Commit(ctx context.Context, progress func(done, total int64)) (*fleet.Home, error) {
+func (p *Plan) Commit(ctx context.Context, progress func(done, total int64)) (*profile.Home, error) {
 	home, err := p.write(ctx, progress)
 	if err != nil {
 		return nil, err
@@ -29,8 +32,8 @@ func (p *Plan) Commit(ctx context.Context, progress func(done, total int64)) (*f
 	return home, p.home.finish(ctx, home, p.migration)
 }
 
-func (p *Plan) write(ctx context.Context, progress func(done, total int64)) (*fleet.Home, error) {
-	release, err := (&fleet.Home{Dir: p.home.dir}).Lock(ctx)
+func (p *Plan) write(ctx context.Context, progress func(done, total int64)) (*profile.Home, error) {
+	release, err := (&profile.Home{Dir: p.home.dir}).Lock(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +93,7 @@ func (p *Plan) sign(family contract.Ladder, payload []byte) contract.Envelope {
 }
 
 // writeHome makes the deployment file, with a new key for enrolments, and the home around it.
-func (p *Plan) writeHome(pointers []contract.Pointer) (*fleet.Home, error) {
+func (p *Plan) writeHome(pointers []contract.Pointer) (*profile.Home, error) {
 	m := p.migration
 	seed := make([]byte, ed25519.SeedSize)
 	_, _ = rand.Read(seed) // never fails
@@ -98,7 +101,7 @@ func (p *Plan) writeHome(pointers []contract.Pointer) (*fleet.Home, error) {
 	document.Payload.Keys = maps.Clone(document.Payload.Keys)
 	document.Payload.Families = maps.Clone(document.Payload.Families)
 	enrolment := ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey)
-	if err := fleet.AddKey(enrolment, []contract.Ladder{contract.EnrolmentLadder})(&document.Payload); err != nil {
+	if err := rotate.AddKey(enrolment, []contract.Ladder{contract.EnrolmentLadder})(&document.Payload); err != nil {
 		return nil, err
 	}
 	deployment := contract.Deployment{Schema: contract.One, Store: m.BoxStore, Fleet: m.File.Fleet, Label: m.File.Label,
@@ -114,7 +117,7 @@ func (p *Plan) writeHome(pointers []contract.Pointer) (*fleet.Home, error) {
 		return nil, err
 	}
 	daily := signers(p.Trust, contract.PointerLadder, m.Keys)[0]
-	return fleet.NewHome(p.home.dir, deployment, map[string]string{"store": m.To.String(), "key": daily.File})
+	return profile.NewHome(p.home.dir, deployment, map[string]string{"store": m.To.String(), "key": daily.File})
 }
 
 func (p *Plan) copyBundles(ctx context.Context, progress func(done, total int64)) error {
@@ -128,7 +131,7 @@ func (p *Plan) copyBundles(ctx context.Context, progress func(done, total int64)
 	advance := func(n int64) { progress(done+n, total) }
 	for _, artifact := range p.bundles {
 		err := p.source.withBundle(ctx, artifact, func(file string) error {
-			return fleet.MirrorFile(ctx, p.migration.To, file, artifact, advance)
+			return repo.MirrorFile(ctx, p.migration.To, file, artifact, advance)
 		})
 		if err != nil {
 			return err
@@ -152,7 +155,7 @@ func (p *Plan) writeSetup(ctx context.Context, floors contract.Floors) (contract
 		return contract.Pointer{}, err
 	}
 	defer os.RemoveAll(dir)
-	setup, err := fleet.PackSetup(contract.Setup{"": section}, nil, dir, p.migration.Now)
+	setup, err := setups.Pack(contract.Setup{"": section}, nil, dir, p.migration.Now)
 	if err != nil {
 		return contract.Pointer{}, err
 	}

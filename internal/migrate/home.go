@@ -11,7 +11,9 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 )
@@ -31,7 +33,7 @@ type newHome struct {
 }
 
 func homeOf(m Migration) (newHome, error) {
-	dir, err := fleet.HomeOf(m.Name)
+	dir, err := profile.HomeOf(m.Name)
 	return newHome{dir: dir, stores: []byte(m.From.String() + "\n" + m.To.String() + "\n")}, err
 }
 
@@ -55,7 +57,7 @@ func findHome(m Migration) (newHome, error) {
 	if err != nil || ours {
 		return home, err
 	}
-	if _, err = fleet.NewHomeOf(m.Name); err != nil && (interrupted || exists(filepath.Join(home.dir, migratedFile))) {
+	if _, err = profile.NewHomeOf(m.Name); err != nil && (interrupted || exists(filepath.Join(home.dir, migratedFile))) {
 		err = fmt.Errorf("%w. It is of a migration between other stores. If that was a mistake, and no box is enrolled in "+
 			"it, remove %q", err, home.dir)
 	}
@@ -63,7 +65,7 @@ func findHome(m Migration) (newHome, error) {
 }
 
 // Interrupted reports whether the migration that makes a home has not ended.
-func Interrupted(home *fleet.Home) bool {
+func Interrupted(home *profile.Home) bool {
 	return home.Dir != "" && exists(filepath.Join(home.Dir, migratingFile))
 }
 
@@ -88,7 +90,7 @@ func (h newHome) checkStore(ctx context.Context, s store.Store) error {
 
 // Committed returns the home if this migration has written the new store already, and nil if it has not. It ends a
 // run that was interrupted after that.
-func (m Migration) Committed(ctx context.Context) (*fleet.Home, error) {
+func (m Migration) Committed(ctx context.Context) (*profile.Home, error) {
 	place, err := homeOf(m)
 	if err != nil {
 		return nil, err
@@ -101,16 +103,16 @@ func (m Migration) Committed(ctx context.Context) (*fleet.Home, error) {
 	if err != nil || !migrating && !migrated {
 		return nil, err
 	}
-	home, err := fleet.FindHome(m.Name, "")
-	if errors.Is(err, fleet.ErrUnknown) {
+	home, err := profile.FindHome(m.Name, "")
+	if errors.Is(err, profile.ErrUnknown) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	_, err = home.Trust(ctx, m.To)
+	_, err = repo.Open(ctx, home, m.To)
 	switch {
-	case errors.Is(err, fleet.ErrNoDeployment) && migrating:
+	case errors.Is(err, repo.ErrNoDeployment) && migrating:
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -121,12 +123,12 @@ func (m Migration) Committed(ctx context.Context) (*fleet.Home, error) {
 }
 
 // finish does what follows the commit. It may be repeated.
-func (h newHome) finish(ctx context.Context, home *fleet.Home, m Migration) error {
-	if err := fleet.Ring(ctx, m.To, m.Now); err != nil {
+func (h newHome) finish(ctx context.Context, home *profile.Home, m Migration) error {
+	if err := repo.BumpSerial(ctx, m.To, m.Now); err != nil {
 		return err
 	}
 	// It reads the new store as any verb would, and remembers its promotes.
-	if err := fleet.Renew(ctx, m.To, home, home.Deployment); err != nil {
+	if err := verb.Renew(ctx, m.To, home, home.Deployment); err != nil {
 		return err
 	}
 	return (&durable.Disk{}).Rename(filepath.Join(h.dir, migratingFile), filepath.Join(h.dir, migratedFile))

@@ -12,7 +12,8 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/rotate"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/store"
@@ -28,7 +29,7 @@ type Migration struct {
 	Name     string // of the deployment on this machine
 	Keys     []Key
 	Kind     contract.Channel // of component box, which the first format does not have
-	Pipeline fleet.Plan       // today's programs of a box, which take the place of all old ones
+	Pipeline repo.Upload      // today's programs of a box, which take the place of all old ones
 	Now      time.Time
 }
 
@@ -142,14 +143,14 @@ func (k Key) id() string { return trust.KeyID(k.Private.Public().(ed25519.Public
 func checkKeys(document contract.Trust, keys []Key) error {
 	refuse := func(format string, args ...any) error {
 		return outcome.Config("%s. Nothing was written. The old store has\n%s", fmt.Sprintf(format, args...),
-			strings.Join(fleet.Describe(document), "\n"))
+			strings.Join(rotate.Describe(document), "\n"))
 	}
 	for _, key := range keys {
 		if document.Payload.Keys[key.id()] == nil {
 			return refuse("%q is key %s, which this deployment does not trust", key.File, key.id())
 		}
 	}
-	for _, family := range fleet.Families {
+	for _, family := range rotate.Families {
 		given := len(signers(document, family, keys))
 		if needed := max(document.Payload.Families[family].Threshold, 1); given < needed {
 			return refuse("%s documents need the signatures of %d of their keys, and you gave %d: repeat -key", family, needed,
@@ -274,7 +275,7 @@ func (p *Plan) promote(pointer contract.Pointer, release contract.Release) contr
 	pointer.Envelope = contract.One
 	pointer.PromotedAt = contract.At(at)
 	entry := contract.Audit{Action: "promote", From: string(old.Current.Version), To: string(release.Version),
-		Actor: fleet.Actor(), At: pointer.PromotedAt, Op: rand.Text()}
+		Actor: repo.Actor(), At: pointer.PromotedAt, Op: rand.Text()}
 	audit := append([]contract.Audit{entry}, old.Audit...)
 	pointer.Payload = contract.PointerPayload{Current: release, History: []contract.Release{},
 		Audit: audit[:min(len(audit), contract.MaxAudit)]}

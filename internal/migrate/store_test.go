@@ -14,7 +14,10 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/keyfile"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/rotate"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/token"
@@ -38,15 +41,15 @@ func (o operator) oldPointer(target contract.Target) contract.Pointer {
 func (o operator) checkMigrated() {
 	t := o.t
 	t.Helper()
-	home, err := fleet.FindHome(o.deploymentFile(), "")
+	home, err := profile.FindHome(o.deploymentFile(), "")
 	check(t, err)
 	s, err := store.Open("file://" + o.path("new"))
 	check(t, err)
-	op, err := fleet.Open(t.Context(), home, s)
+	op, err := repo.Open(t.Context(), home, s)
 	check(t, err)
 	_, was, err := decodeStoredTrust([]byte(read(t, o.path("old", contract.TrustKey(2)))))
 	check(t, err)
-	for _, family := range fleet.Families {
+	for _, family := range rotate.Families {
 		got, want := op.Trust.Document.Payload.Families[family], was.Document.Payload.Families[family]
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s documents are signed by %v, want %v", family, got, want)
@@ -54,7 +57,7 @@ func (o operator) checkMigrated() {
 	}
 	for _, channel := range []contract.Channel{"stable", "canary"} {
 		target := contract.Target{Component: "hello", Channel: channel}
-		got, err := op.Look(t.Context(), target)
+		got, err := later(op).Head(t.Context(), target)
 		check(t, err)
 		want := o.oldPointer(target)
 		if !reflect.DeepEqual(got.Payload, want.Payload) || !got.Tuple().Equal(want.Tuple()) {
@@ -68,13 +71,13 @@ func (o operator) checkMigrated() {
 		}
 	}
 	target := contract.Target{Component: layout.Pipeline, Channel: "stable"}
-	pipeline, err := op.Look(t.Context(), target)
+	pipeline, err := later(op).Head(t.Context(), target)
 	check(t, err)
 	if p := pipeline.Payload; string(p.Current.Version) != fixture.version || len(p.History) > 0 ||
 		!reflect.DeepEqual(p.Audit[1:], o.oldPointer(target).Payload.Audit) {
 		t.Errorf("the pipeline's pointer is\n%s", pipeline.Encode())
 	}
-	setup, _, _, err := op.Setup(t.Context(), "stable")
+	setup, _, _, err := later(op).Setup(t.Context(), "stable")
 	check(t, err)
 	if got := fmt.Sprint(setup.For("").Components()); got != "map[hello:stable sluice:stable]" {
 		t.Errorf("boxes follow %s", got)
@@ -138,7 +141,7 @@ func with(args []string, word string, others ...string) []string {
 func (o operator) resign(key string, family contract.Ladder, signer, from, to string) {
 	envelope, err := contract.Spoken.DecodeEnvelope([]byte(read(o.t, o.path("old", key))))
 	check(o.t, err)
-	private, err := fleet.PrivateKey(old(signer))
+	private, err := keyfile.ReadPrivate(old(signer))
 	check(o.t, err)
 	payload := strings.Replace(string(envelope.Payload), from, to, 1)
 	write(o.t, o.path("old", key), string(trust.Sign(family, []byte(payload), private).Encode()), 0o644)

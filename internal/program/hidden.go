@@ -26,15 +26,37 @@ func IgnoreVariable(set *flag.FlagSet, name string) {
 	f.Value = &commandLineValue{Value: f.Value}
 }
 
-// A commandLineValue is the value of a flag that ignores its variable.
+// YieldVariable lets the variable of a flag count only if none of some other flags is on the command line. A variable
+// that is exported for another purpose then does not contradict what somebody types.
+func YieldVariable(set *flag.FlagSet, name string, to ...string) {
+	f := set.Lookup(name)
+	value := &commandLineValue{Value: f.Value}
+	for _, other := range to {
+		value.yieldsTo = append(value.yieldsTo, set.Lookup(other))
+	}
+	f.Value = value
+}
+
+// typedFlags are the flags on a command line.
+type typedFlags map[*flag.Flag]bool
+
+// A commandLineValue is the value of a flag that may ignore its variable.
 type commandLineValue struct {
 	flag.Value
-	hidden        bool
-	onCommandLine bool
+	hidden   bool
+	yieldsTo []*flag.Flag // none: it always ignores it
+	accepts  bool         // decided for each command line
+}
+
+// decide says whether the flag f, which has this value, accepts what it is given.
+func (v *commandLineValue) decide(f *flag.Flag, typed typedFlags) bool {
+	yields := len(v.yieldsTo) == 0 || slices.ContainsFunc(v.yieldsTo, func(other *flag.Flag) bool { return typed[other] })
+	v.accepts = typed[f] || !yields
+	return v.accepts
 }
 
 func (v *commandLineValue) Set(text string) error {
-	if !v.onCommandLine {
+	if !v.accepts {
 		return nil
 	}
 	return v.Value.Set(text)

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"sluice/internal/phrase"
+
 	"github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/term"
 )
@@ -50,7 +52,7 @@ func clearStatus() {
 // Status tells the service manager, or the person at the terminal, what the program is
 // doing. Without either it does nothing.
 func Status(format string, args ...any) {
-	text := Plain(fmt.Sprintf(format, args...)) // a line break would begin another notification (sd_notify(3))
+	text := phrase.Plain(fmt.Sprintf(format, args...)) // a line break would begin another notification (sd_notify(3))
 	// An inherited NOTIFY_SOCKET is that of another service, whose status this would replace.
 	if Started() {
 		_, _ = daemon.SdNotify(false, "STATUS="+text)
@@ -145,6 +147,6 @@ func (h *handler) Handle(_ context.Context, r slog.Record) error {
 		return err
 	}
 	clearStatus()
-	_, err := fmt.Fprintln(h.out, Plain(line.String()))
+	_, err := fmt.Fprintln(h.out, phrase.Plain(line.String()))
 	return err
 }

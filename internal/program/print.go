@@ -7,6 +7,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf16"
+
+	"sluice/internal/phrase"
 )
 
 // Everything that a program prints goes through this page. A hostile box, service or server could
@@ -45,20 +47,7 @@ func Fprintf(w io.Writer, format string, args ...any) {
 type harmless struct{ arg any }
 
 func (h harmless) Format(s fmt.State, verb rune) {
-	_, _ = io.WriteString(s, Plain(fmt.Sprintf(fmt.FormatString(s, verb), h.arg)))
-}
-
-// Plain makes one line of text harmless.
-func Plain(s string) string {
-	return strings.Map(func(r rune) rune {
-		switch {
-		case unicode.IsPrint(r):
-			return r
-		case unicode.IsSpace(r):
-			return ' '
-		}
-		return '?'
-	}, strings.ToValidUTF8(s, "?"))
+	_, _ = io.WriteString(s, phrase.Plain(fmt.Sprintf(fmt.FormatString(s, verb), h.arg)))
 }
 
 // PrintJSON prints a document. What could do harm is escaped, which means the same in JSON.

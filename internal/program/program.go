@@ -84,24 +84,6 @@ func (c *Common) Name() (contract.Component, error) {
 // Later is what a program does beside what somebody waits for. Main ends once it is done.
 var Later sync.WaitGroup
 
-// finishTime is how long a step may go on after somebody has stopped the program. A busy store takes that long, and a
-// console kills its job only after 30 seconds.
-const finishTime = 25 * time.Second
-
-// Finishing returns a context for a step that would leave something half-done. It ends finishTime after ctx.
-func Finishing(ctx context.Context) (context.Context, context.CancelFunc) {
-	step, end := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() {
-		Status("finishing this step")
-		select {
-		case <-step.Done():
-		case <-time.After(finishTime):
-			end()
-		}
-	})
-	return step, func() { stop(); end() }
-}
-
 // Main runs a command tree and exits. ctx ends at SIGTERM and SIGINT.
 func Main(root *ffcli.Command) {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT)
@@ -148,13 +130,14 @@ func Run(ctx context.Context, root *ffcli.Command, args []string, out io.Writer)
 			return word == "help" || word == "version" || word == "completion" // which are told of there
 		})
 	}
-	args, err := arrange(root, args)
+	typed := typedFlags{}
+	args, err := arrange(root, args, typed)
 	if err != nil {
 		return err
 	}
 	var bad unfit
 	if !slices.ContainsFunc(args, asksHelp) { // which names the types of flags
-		bad.watch(root)
+		bad.watch(root, typed)
 	}
 	err = root.Parse(args)
 	var none ffcli.NoExecError
@@ -213,8 +196,8 @@ func prepare(c *ffcli.Command, help *string, known map[string]bool) {
 
 // arrange moves flags in front of operands, because the flag package stops at the first
 // operand: `update edge -channel canary` would silently promote to the wrong channel.
-// The names of subcommands stay where they are.
-func arrange(c *ffcli.Command, args []string) ([]string, error) {
+// The names of subcommands stay where they are. It notes in typed which flags it has seen.
+func arrange(c *ffcli.Command, args []string, typed typedFlags) ([]string, error) {
 	var flags, operands []string
 	for i := 0; i < len(args); i++ {
 		a := args[i]
@@ -226,7 +209,7 @@ func arrange(c *ffcli.Command, args []string) ([]string, error) {
 			if len(operands) == 0 {
 				for _, s := range c.Subcommands {
 					if s.Name == a {
-						rest, err := arrange(s, args[i+1:])
+						rest, err := arrange(s, args[i+1:], typed)
 						return append(append(flags, a), rest...), err
 					}
 				}
@@ -259,9 +242,7 @@ func arrange(c *ffcli.Command, args []string) ([]string, error) {
 			}
 			return nil, outcome.Unknown("flag", "-"+name, names, helpOf(c))
 		}
-		if v, is := f.Value.(*commandLineValue); is {
-			v.onCommandLine = true
-		}
+		typed[f] = true
 		if valued || isSwitch(f.Value) {
 			continue
 		}

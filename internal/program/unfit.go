@@ -19,15 +19,15 @@ type unfit struct {
 }
 
 // watch notes into u the first value that a flag of the tree can't have.
-func (u *unfit) watch(c *ffcli.Command) {
+func (u *unfit) watch(c *ffcli.Command, typed typedFlags) {
 	c.FlagSet.VisitAll(func(f *flag.Flag) {
-		if v, is := f.Value.(*commandLineValue); is && !v.onCommandLine { // it ignores its variable, so Given must too
+		if v, is := f.Value.(*commandLineValue); is && !v.decide(f, typed) { // it ignores its variable, so Given must too
 			return
 		}
-		f.Value = &watched{f.Value, unfit{c, f.Name, nil}, u, nil}
+		f.Value = &watched{Value: f.Value, is: unfit{c, f.Name, nil}, first: u, typed: typed[f]}
 	})
 	for _, s := range c.Subcommands {
-		u.watch(s)
+		u.watch(s, typed)
 	}
 }
 
@@ -47,6 +47,7 @@ type watched struct {
 	is    unfit // if it can't have a value
 	first *unfit
 	given []string
+	typed bool
 }
 
 func (w *watched) Set(text string) error {
@@ -64,32 +65,17 @@ func (w *watched) Set(text string) error {
 // IsBoolFlag is how package flag asks whether a flag can stand alone.
 func (w *watched) IsBoolFlag() bool { return isSwitch(w.Value) }
 
-// Kind returns what the value of a flag is, in one word: "duration", or what its usage text has in backquotes.
-func Kind(f *flag.Flag) string {
-	plain := *f
-	if w, is := f.Value.(*watched); is { // package flag looks at its type
-		plain.Value = w.Value
-	}
-	kind, _ := flag.UnquoteUsage(&plain)
-	return kind
-}
-
-// Text returns the value of a flag. String tells none of a flag whose usage text has the default.
-func Text(f *flag.Flag) string {
-	v := f.Value
-	if w, is := v.(*watched); is {
-		v = w.Value
-	}
-	if t, has := v.(interface{ Text() string }); has {
-		return t.Text()
-	}
-	return v.String()
-}
-
 // Given returns each text that a flag was set to, from the command line or the environment. A value can't always tell.
 func Given(f *flag.Flag) []string {
 	if w, is := f.Value.(*watched); is {
 		return w.given
 	}
 	return nil
+}
+
+// Typed reports whether a flag stands on the command line. Only such a flag can contradict another, or be given in
+// vain: a variable may be exported for other verbs.
+func Typed(set *flag.FlagSet, name string) bool {
+	w, is := set.Lookup(name).Value.(*watched)
+	return is && w.typed
 }

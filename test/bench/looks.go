@@ -16,7 +16,10 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/keyfile"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/test/bucket"
@@ -58,7 +61,7 @@ func look(ctx context.Context, how bench, t *table, boxes int) (err error) {
 			return err
 		}
 	}
-	home := filepath.Join(dir, "sluice", fleet.DefaultName)
+	home := filepath.Join(dir, "sluice", profile.DefaultName)
 	if err := populate(ctx, b, home, "s3://fleet?region=us-east-1&endpoint="+server.URL, boxes); err != nil {
 		return err
 	}
@@ -135,7 +138,7 @@ func populate(ctx context.Context, b *bucket.Bucket, home, url string, boxes int
 		return err
 	}
 	file := filepath.Join(filepath.Dir(home), "operator.key")
-	key, err := fleet.NewKey(file, "")
+	key, err := keyfile.New(file, "")
 	if err != nil {
 		return err
 	}
@@ -143,13 +146,13 @@ func populate(ctx context.Context, b *bucket.Bucket, home, url string, boxes int
 	if err != nil {
 		return err
 	}
-	h, err := fleet.Init(ctx, s, home, contract.Deployment{Schema: contract.One, Store: url,
+	h, err := verb.CreateDeployment(ctx, s, home, contract.Deployment{Schema: contract.One, Store: url,
 		Components: map[contract.Component]contract.Channel{"edge": "stable"}},
 		map[string]string{"store": url, "key": file}, key, recovery, time.Now())
 	if err != nil {
 		return err
 	}
-	o, err := fleet.Open(ctx, h, s, key)
+	o, err := repo.Open(ctx, h, s, key)
 	if err != nil {
 		return err
 	}
@@ -157,11 +160,11 @@ func populate(ctx context.Context, b *bucket.Bucket, home, url string, boxes int
 	release := contract.Release{Version: "1.0", Artifacts: map[contract.Platform]contract.Artifact{}, Source: "file",
 		ReleasedAt: now}
 	for _, c := range []contract.Component{"edge", "sluice", "box"} {
-		shown, err := o.Look(ctx, contract.Target{Component: c, Channel: "stable"})
+		shown, err := o.Head(ctx, contract.Target{Component: c, Channel: "stable"})
 		if err != nil {
 			return err
 		}
-		if shown, err = o.Promote(ctx, shown, fleet.Promotion{Release: release}); err != nil {
+		if shown, err = o.Promote(ctx, shown, repo.Promotion{Release: release}); err != nil {
 			return err
 		}
 		runs[c] = contract.ComponentStatus{Channel: "stable", Running: "1.0", Target: "1.0",
@@ -177,5 +180,5 @@ func populate(ctx context.Context, b *bucket.Bucket, home, url string, boxes int
 		}
 		accepted[beat.Label] = contract.AcceptedBox{BoxKeys: signed.Keys(beat.Label), Kind: "stable"}
 	}
-	return o.Accept(ctx, accepted)
+	return verb.Accept(ctx, o, accepted)
 }

@@ -12,7 +12,8 @@ import (
 	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/keyfile"
+	"sluice/internal/operator/repo"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/store"
@@ -116,12 +117,12 @@ func (f *Fleet) takeOver(t *testing.T, p contract.Pointer, operator string) {
 		"ExecStartPre=/usr/bin/touch /srv/owned\nExecStart=", 1)
 	bundle := must[string](t)(f.Bundle(ctx, "evil", evil))
 	s := must[store.Store](t)(store.Open("file://" + filepath.Join(f.Root, "srv/bucket")))
-	plan := must[fleet.Plan](t)(fleet.Read([]string{filepath.Join(f.Root, bundle)}, time.Now()))
+	plan := must[repo.Upload](t)(repo.ReadBundles([]string{filepath.Join(f.Root, bundle)}, time.Now()))
 	must[struct{}](t)(struct{}{}, plan.Mirror(ctx, s, func(int64, int64) {}))
 	mine, key, err := ed25519.GenerateKey(nil)
 	must[struct{}](t)(struct{}{}, err)
 	doc := trust.NewDocument(contract.At(time.Now()), mine,
-		must[ed25519.PublicKey](t)(fleet.PublicKey(filepath.Join(f.Root, operator))))
+		must[ed25519.PublicKey](t)(keyfile.ReadPublic(filepath.Join(f.Root, operator))))
 	doc.Deployment = p.Deployment
 	p.Payload.Current, p.PromotedAt, p.Trust = plan.Release, contract.At(time.Now()), 1
 	must[struct{}](t)(struct{}{}, s.Delete(ctx, contract.TrustKey(2)))
@@ -130,5 +131,5 @@ func (f *Fleet) takeOver(t *testing.T, p contract.Pointer, operator string) {
 		contract.PointerKey("edge", "stable", 1): trust.Sign(contract.PointerLadder, p.Encode(), key)} {
 		must[string](t)(store.PutBytes(ctx, s, at, e.Encode(), store.Condition{}))
 	}
-	must[struct{}](t)(struct{}{}, fleet.Ring(ctx, s, time.Now()))
+	must[struct{}](t)(struct{}{}, repo.BumpSerial(ctx, s, time.Now()))
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/test/sample"
 )
@@ -42,9 +42,9 @@ func (f *Fleet) life(ctx context.Context, unit string) string {
 }
 
 // row is what the operator sees of a component.
-func (f *Fleet) row(ctx context.Context, component string) (fleet.Row, error) {
+func (f *Fleet) row(ctx context.Context, component string) (status.Row, error) {
 	var all struct {
-		Boxes []fleet.Row `json:"boxes"`
+		Boxes []status.Row `json:"boxes"`
 	}
 	out, err := f.Sluice(ctx, "status", "-json", "-store", f.Store)
 	if err == nil {
@@ -55,7 +55,7 @@ func (f *Fleet) row(ctx context.Context, component string) (fleet.Row, error) {
 			return r, err
 		}
 	}
-	return fleet.Row{}, errors.Join(err, errors.New(out))
+	return status.Row{}, errors.Join(err, errors.New(out))
 }
 
 // Whatever becomes of what a build made: it is put back, or told to the operator, and nothing
@@ -225,7 +225,7 @@ func TestThingsVanishDuringRolls(t *testing.T) {
 		must[struct{}](t)(struct{}{}, Until(ctx, "the box to be whole", RollTime, func() (bool, error) {
 			row, err := f.row(ctx, "web")
 			// It is whole, and on one build, whether or not the release has suffered.
-			whole := row.State == fleet.Current || row.State == fleet.RolledBack || row.State == fleet.RollbackFailed
+			whole := row.State == status.Current || row.State == status.RolledBack || row.State == status.RollbackFailed
 			out, serr := f.Exec(ctx, "sh", "-c", `set -e; cd /opt/sluice/web; v=$(basename $(readlink good))
 				test $v = $(basename $(readlink current)); test -d /run/web
 				cmp sets/$v/units/web.service /etc/systemd/system/web.service

@@ -172,7 +172,7 @@ func TestConsole(t *testing.T) {
 	if out := w.ok("sluice", "forget", "eve", "-deployment", w.name, "-yes"); !strings.Contains(out, "eve is forgotten") {
 		t.Errorf("the box of this name stays: %s", out)
 	}
-	if status, out := runAt(t, eve, "sluice", "status"); status != 1 || !strings.Contains(out, "does not count here") {
+	if status, out := runAt(t, eve, "sluice", "status"); status != 1 || !strings.Contains(out, "is not valid here") {
 		t.Errorf("exit status %d: %s", status, out)
 	}
 }

@@ -27,7 +27,9 @@ import (
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/keyfile"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/store"
@@ -82,7 +84,7 @@ type world struct {
 	dir    string
 	root   layout.Root
 	store  store.Store
-	op     *fleet.Operator
+	op     *repo.Snapshot
 	key    ed25519.PrivateKey
 	bucket string
 	name   string // of the deployment, on the operator's machine
@@ -220,11 +222,11 @@ func (w *world) open(url string) {
 	var err error
 	w.store, err = store.Open(url)
 	w.must(err)
-	w.key, err = fleet.PrivateKey(filepath.Join(w.dir, "key.key"))
+	w.key, err = keyfile.ReadPrivate(filepath.Join(w.dir, "key.key"))
 	w.must(err)
-	d, err := fleet.ReadDeployment(filepath.Join(w.dir, "deployment.json"))
+	d, err := profile.ReadDeployment(filepath.Join(w.dir, "deployment.json"))
 	w.must(err)
-	w.op, err = fleet.Open(context.Background(), &fleet.Home{Deployment: d}, w.store, w.key)
+	w.op, err = repo.Open(context.Background(), &profile.Home{Deployment: d}, w.store, w.key)
 	w.must(err)
 }
 
@@ -597,10 +599,10 @@ func (w *world) promoteObject(version string, object []byte, tarSize int64, mani
 	key := contract.BootstrapKey("edge", contract.Version(version), "bundle.tar.zst")
 	_, err := store.PutBytes(context.Background(), w.store, key, object, store.Condition{IfNone: true})
 	w.must(err)
-	shown, err := w.op.Look(context.Background(), contract.Target{Component: "edge", Channel: "stable"})
+	shown, err := later(w.op).Head(context.Background(), contract.Target{Component: "edge", Channel: "stable"})
 	w.must(err)
 	p, err := w.op.Promote(context.Background(), shown,
-		fleet.Promotion{Release: contract.Release{Version: contract.Version(version), Source: "file",
+		repo.Promotion{Release: contract.Release{Version: contract.Version(version), Source: "file",
 			ReleasedAt: contract.At(time.Now()),
 			Artifacts: map[contract.Platform]contract.Artifact{contract.Here(): {Key: key, Size: int64(len(object)),
 				SHA256: contract.Sum(object), TarSize: tarSize, ManifestSHA256: manifest}}}})

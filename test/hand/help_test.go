@@ -143,6 +143,8 @@ func TestDocsHaveRealCommands(t *testing.T) {
 	if err != nil || len(pages) < 10 {
 		t.Fatal(pages, err)
 	}
+	design, _ := filepath.Glob("../../docs/design/*.md")
+	pages = append(pages, design...)
 	// Code between backticks, which may go on in the next line, and lines of code. A fence is passed over: one backtick
 	// that is counted wrongly turns all code after it into prose.
 	code := regexp.MustCompile("(?m)^ *```.*$|`([^`]+)`|^    ([^`\n]+)$|^(sluice [^`\n]+)$")

@@ -10,7 +10,8 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/keyfile"
+	"sluice/internal/operator/verb"
 	"sluice/internal/reason"
 	"sluice/internal/trust"
 )
@@ -67,7 +68,7 @@ func TestNoBoxGoesBackWhenAKeyIsRemoved(t *testing.T) {
 		})
 	}
 	w.row("a thief's promote from 2099", func(t *testing.T) {
-		thief, err := fleet.PrivateKey(keys[2] + ".key")
+		thief, err := keyfile.ReadPrivate(keys[2] + ".key")
 		w.must(err)
 		p, err := contract.Spoken.DecodePointer(mustPayload(w, w.raw(pointerKey)))
 		w.must(err)
@@ -100,9 +101,9 @@ func TestAKeyForOneChannel(t *testing.T) {
 	ci, key := w.keypair("ci")
 	w.trustIs([]string{w.own()}, []string{w.own()}, []string{"add", ci + ".pub", "-only", "edge@canary"})
 
-	boxes, err := w.op.New(t.Context())
+	boxes, err := verb.NewBoxes(t.Context(), later(w.op))
 	w.must(err)
-	w.must(w.op.Accept(t.Context(), boxes))
+	w.must(verb.Accept(t.Context(), later(w.op), boxes))
 
 	// The build server has the deployment file, and remembers nothing.
 	server, deployment := t.TempDir(), filepath.Join(w.dir, "deployment.json")

@@ -16,7 +16,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/keyfile"
 	"sluice/internal/store"
 	"sluice/test/signed"
 	"sluice/test/suite"
@@ -186,7 +186,7 @@ func (w *world) keypair(name string) (file string, key ed25519.PrivateKey) {
 	w.t.Helper()
 	file = filepath.Join(w.dir, name)
 	w.ok("sluice", "keygen", "-o", file)
-	key, err := fleet.PrivateKey(file + ".key")
+	key, err := keyfile.ReadPrivate(file + ".key")
 	w.must(err)
 	return file, key
 }

@@ -22,6 +22,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/token"
@@ -297,9 +298,9 @@ func TestTwoHundredBoxes(t *testing.T) {
 		!strings.Contains(out, "sluice trust accept") {
 		t.Errorf("no box is accepted: exit status %d: %s", status, out)
 	}
-	fresh, err := w.op.New(ctx)
+	fresh, err := verb.NewBoxes(ctx, later(w.op))
 	w.must(err)
-	w.must(w.op.Accept(ctx, fresh))
+	w.must(verb.Accept(ctx, later(w.op), fresh))
 	long := time.Duration(boxes) * 3 * time.Second
 	status, out = update("-file", three, "-spread", long.String(), "-halt-after", fmt.Sprint(halt))
 	if status != 1 || !strings.Contains(out, "halted: ") || !strings.Contains(out, "2 is current again") {

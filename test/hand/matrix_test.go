@@ -28,7 +28,11 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/keyfile"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/setups"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/trust"
@@ -162,7 +166,7 @@ type siege struct {
 	*world
 	mallory, former ed25519.PrivateKey // of the attacker, and of somebody whom the operator has removed
 	theirs          contract.Pointer   // to the attacker's release, not signed yet
-	theirSetup      fleet.Plan         // what the attacker wants boxes to follow
+	theirSetup      repo.Upload        // what the attacker wants boxes to follow
 	once            map[string][]byte  // what the bucket once had, or what the same key signed elsewhere
 	keys            []ed25519.PublicKey
 	known           map[string]bool // what operators have signed so far, or know
@@ -205,13 +209,13 @@ func besieged(t *testing.T) *siege {
 
 	home, err := filepath.Glob(filepath.Join(homes(t), "sluice", "*"))
 	w.must(err)
-	op, err := fleet.Open(t.Context(), &fleet.Home{Dir: home[0], Deployment: w.op.Home.Deployment}, w.store, w.key)
+	op, err := repo.Open(t.Context(), &profile.Home{Dir: home[0], Deployment: w.op.Home.Deployment}, w.store, w.key)
 	w.must(err)
 	w.report(contract.Heartbeat{Label: "box-3"})
 	for _, label := range []contract.Label{"box-3", "box-1"} {
-		boxes, err := op.New(t.Context())
+		boxes, err := verb.NewBoxes(t.Context(), later(op))
 		w.must(err)
-		w.must(op.Accept(t.Context(), map[contract.Label]contract.AcceptedBox{label: boxes[label]}))
+		w.must(verb.Accept(t.Context(), later(op), map[contract.Label]contract.AcceptedBox{label: boxes[label]}))
 		if label == "box-3" {
 			keep(contract.BoxesKey)
 		}
@@ -243,7 +247,7 @@ func besieged(t *testing.T) *siege {
 	w.must(err)
 	s.theirs = w.evil(p)
 	s.theirs.PromotedAt = contract.At(time.Now())
-	s.theirSetup, err = fleet.PackSetup(contract.Setup{"": {"edge": "canary", "mallory": "stable"}}, nil, t.TempDir(),
+	s.theirSetup, err = setups.Pack(contract.Setup{"": {"edge": "canary", "mallory": "stable"}}, nil, t.TempDir(),
 		time.Now())
 	w.must(err)
 	elsewhere := s.theirs
@@ -258,7 +262,7 @@ func besieged(t *testing.T) *siege {
 	s.once["trust elsewhere"] = trust.Sign(contract.TrustLadder, doc.Encode(), w.key).Encode()
 
 	for _, file := range []string{w.own(), alice} {
-		key, err := fleet.PrivateKey(file + ".key")
+		key, err := keyfile.ReadPrivate(file + ".key")
 		w.must(err)
 		s.keys = append(s.keys, public(key))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/test/sample"
 )
@@ -99,7 +100,7 @@ func signIn(w *world, browser context.Context, d *desk, role string, scripts, ke
 		p.inspect("sign-in")
 		p.write("Your token", "nonsense")
 		p.press("button", "Sign in")
-		p.see("", "does not count here")
+		p.see("", "is not valid here")
 	}
 	p.write("Your token", w.token("the-"+role, "-role", role))
 	p.press("button", "Sign in")
@@ -175,10 +176,10 @@ func story(w *world, browser context.Context, d *desk, scripts, keys bool) {
 		all[i] = i + 1
 	}
 	say(nil, all...)
-	fresh, err := w.op.New(w.t.Context())
+	fresh, err := verb.NewBoxes(w.t.Context(), later(w.op))
 	w.must(err)
 	delete(fresh, "box-1") // it never says anything
-	w.must(w.op.Accept(w.t.Context(), fresh))
+	w.must(verb.Accept(w.t.Context(), later(w.op), fresh))
 	next := w.bundle("1.5.0", script("1.5.0"))
 
 	// All is well.

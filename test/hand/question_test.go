@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sluice/internal/contract"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 )
 
@@ -82,9 +83,9 @@ func TestHaltGoesBackOneRelease(t *testing.T) {
 	w.report(contract.Heartbeat{Label: "honest", Components: map[contract.Component]contract.ComponentStatus{
 		"edge": {Channel: "stable", Running: "2"}}})
 	w.report(contract.Heartbeat{Label: "captured"})
-	boxes, err := w.op.New(t.Context())
+	boxes, err := verb.NewBoxes(t.Context(), later(w.op))
 	w.must(err)
-	w.must(w.op.Accept(t.Context(), boxes))
+	w.must(verb.Accept(t.Context(), later(w.op), boxes))
 	for _, c := range []struct {
 		name, file string
 		version    contract.Version
@@ -204,9 +205,9 @@ func TestGuardAgain(t *testing.T) {
 		w.report(contract.Heartbeat{Label: "a", Components: map[contract.Component]contract.ComponentStatus{"edge": runs}})
 	}
 	report()
-	boxes, err := w.op.New(t.Context())
+	boxes, err := verb.NewBoxes(t.Context(), later(w.op))
 	w.must(err)
-	w.must(w.op.Accept(t.Context(), boxes))
+	w.must(verb.Accept(t.Context(), later(w.op), boxes))
 	operator := terminal(t, homes(t), "sluice", "update", "-file", w.bundle("2", script("2")), "-yes", "-halt-after", "1",
 		"-key", w.own()+".key")
 	operator.reads("0 of 1 boxes updated")

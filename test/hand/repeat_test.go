@@ -7,6 +7,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 )
 
@@ -36,9 +37,9 @@ func (w *world) reportEdge(running string, p contract.Pointer, how outcome.Outco
 // acceptOnly accepts a box. The world's own has not reported, and would count as one that can't be heard.
 func (w *world) acceptOnly(label contract.Label) {
 	w.t.Helper()
-	boxes, err := w.op.New(w.t.Context())
+	boxes, err := verb.NewBoxes(w.t.Context(), later(w.op))
 	w.must(err)
-	w.must(w.op.Accept(w.t.Context(), map[contract.Label]contract.AcceptedBox{label: boxes[label]}))
+	w.must(verb.Accept(w.t.Context(), later(w.op), map[contract.Label]contract.AcceptedBox{label: boxes[label]}))
 }
 
 // worldWithCanary has edge 1 on stable and 2 on canary, and an accepted box a.
@@ -82,7 +83,7 @@ func TestRepeatedCommandsFollow(t *testing.T) {
 	}
 
 	w.ends("update edge -from canary -yes", 0, "")
-	stable, err := w.op.Look(t.Context(), contract.Target{Component: "edge", Channel: "stable"})
+	stable, err := later(w.op).Head(t.Context(), contract.Target{Component: "edge", Channel: "stable"})
 	w.must(err)
 	w.reportEdge("1", stable.Pointer, outcome.RolledBack)
 	w.ends("update edge -from canary -yes", 0, "already")

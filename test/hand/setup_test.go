@@ -9,12 +9,12 @@ import (
 	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/repo"
 )
 
-func (w *world) setupPointer() fleet.Shown {
+func (w *world) setupPointer() repo.Head {
 	w.t.Helper()
-	shown, err := w.op.Look(w.t.Context(), contract.Target{Component: layout.Box, Channel: "stable"})
+	shown, err := later(w.op).Head(w.t.Context(), contract.Target{Component: layout.Box, Channel: "stable"})
 	w.must(err)
 	return shown
 }

@@ -213,7 +213,7 @@ func TestSetWaits(t *testing.T) {
 	}
 	operator.types("y\n")
 	operator.reads("0 of 1 boxes updated")
-	shown, err := w.op.Look(t.Context(), contract.Target{Component: "box", Channel: "stable"})
+	shown, err := later(w.op).Head(t.Context(), contract.Target{Component: "box", Channel: "stable"})
 	w.must(err)
 	runs["box"] = contract.ComponentStatus{Channel: "stable", Running: string(shown.Payload.Current.Version)}
 	runs["edge"] = contract.ComponentStatus{Running: "1", Gone: true}

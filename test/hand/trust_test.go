@@ -12,7 +12,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/keyfile"
 	"sluice/internal/outcome"
 	"sluice/internal/trust"
 )
@@ -276,7 +276,7 @@ func TestAKeyIsReplaced(t *testing.T) {
 			w := newWorld(t) // for its bundles: the operator here begins with his first command
 			home, do := w.operator()
 			own := filepath.Join(home, ".config/sluice/default/operator")
-			old, err := fleet.PublicKey(own + ".pub")
+			old, err := keyfile.ReadPublic(own + ".pub")
 			w.must(err)
 			do("cp " + own + ".key old.key; " + before)
 			do(strings.ReplaceAll(guide(t, "lost-key.md", title), "KEY-ID", trust.KeyID(old)))

@@ -12,7 +12,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/status"
 	"sluice/internal/trust"
 	"sluice/test/signed"
 )
@@ -160,7 +160,7 @@ func TestWhy(t *testing.T) {
 			}
 			out := w.ok("sluice", append([]string{"why", "box-1", "-json"}, who...)...)
 			var rows []struct {
-				Row             fleet.Row
+				Row             status.Row
 				Code, Means, Do string
 			}
 			w.must(json.Unmarshal([]byte(out), &rows))

@@ -18,7 +18,7 @@ import (
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/status"
 )
 
 const top = "../.."
@@ -498,7 +498,7 @@ func TestMembersOfStatusAreTold(t *testing.T) {
 	for _, names := range regexp.MustCompile("(?m)^\\| (`.*?`) \\|").FindAllStringSubmatch(section, -1) {
 		told = append(told, strings.Split(strings.ReplaceAll(names[1], "`", ""), ", ")...)
 	}
-	for _, f := range reflect.VisibleFields(reflect.TypeFor[fleet.Row]()) {
+	for _, f := range reflect.VisibleFields(reflect.TypeFor[status.Row]()) {
 		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
 			there = append(there, name)
 		}

@@ -33,7 +33,7 @@ var documents = []document{
 	{"saved-setting", "", ".path .exists"},
 	{"seen", "records", ".schema .channels"},
 	{"self-check", "", ".at .faults"},
-	{"staged", "records", ".schema .manifest_sha256 !.at !.excused"},
+	{"staged", "records", ".schema .manifest_sha256 !.at !.excused !.file"},
 	{"tokens", "records", ".schema .tokens"},
 	{"trial", "records", ".schema .prior"},
 	{"trust", "trust", ".payload.families"},
@@ -43,20 +43,35 @@ var documents = []document{
 
 // outputs are JSON for other people's programs, which may get more members. Their names say how to get them.
 var outputs = map[string]string{
-	"box -json":         ".schema .todo",
-	"box -nodes -json":  ".schema .nodes",
-	"bundle -json":      ".file .tar_size",
-	"history -json":     ".schema .history !.current",
-	"set -json":         ".schema .setup",
-	"status -json":      ".schema .boxes[]",
-	"status -notify":    ".schema .event",
-	"trust show -json":  ".payload.families",
-	"update -json":      ".payload.current", // also that of rollback, refresh and set
-	"update -plan":      ".promoted_at .boxes[]",
-	"why -json":         ".row .code", // an array of these
-	"console order":     ".args .terminal",
-	"console answer":    ".id .status",
-	"console answer me": ".label .role",
+	"box -json":           ".schema .todo",
+	"box -nodes -json":    ".schema .nodes",
+	"bundle -json":        ".file .tar_size",
+	"delta -json":         ".schema .old_sha256",
+	"forget -json":        ".schema .granted",
+	"init -json":          ".schema .can_enroll",
+	"init -plan":          ".schema .box_store",
+	"join -json":          ".schema .trusted",
+	"join -json, console": ".schema .console",
+	"keygen -json":        ".schema .public_file",
+	"migrate -json":       ".schema .from .deployment_file",
+	"migrate -plan":       ".schema .migrates",
+	"refresh -plan":       ".schema .renews",
+	"token -json":         ".schema .users",
+	"token LABEL -json":   ".schema .action .token",
+	"trust accept -json":  ".schema .new_boxes",
+	"trust publish -json": ".schema .signed_again",
+	"update -wait-json":   ".schema .outcomes", // also that of rollback and set
+	"history -json":       ".schema .history !.current",
+	"set -json":           ".schema .setup",
+	"status -json":        ".schema .boxes[] !.effects",
+	"status -notify":      ".schema .event",
+	"trust show -json":    ".payload.families",
+	"update -json":        ".payload.current", // also that of rollback, refresh and set
+	"update -plan":        ".promoted_at .boxes[]",
+	"why -json":           ".row .code", // an array of these
+	"console order":       ".args .terminal",
+	"console answer":      ".id .status",
+	"console answer me":   ".label .role !.schema",
 }
 
 // inputs are JSON that other people's programs write, and Sluice only reads. They promise nothing.

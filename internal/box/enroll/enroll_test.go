@@ -20,7 +20,8 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
-	"sluice/internal/operator/fleet"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/verb"
 	"sluice/internal/store"
 	"sluice/test/fault"
 	"sluice/test/recorder"
@@ -52,19 +53,17 @@ func newDeployment(t *testing.T) contract.Deployment {
 	s, err := store.Open("file://" + at("bucket"))
 	must(err)
 	key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, ed25519.SeedSize))
-	h, err := fleet.Init(ctx, s, at("home"), contract.Deployment{Schema: contract.One, Store: s.String(),
+	h, err := verb.CreateDeployment(ctx, s, at("home"), contract.Deployment{Schema: contract.One, Store: s.String(),
 		Components: map[contract.Component]contract.Channel{"box": "stable"}}, nil, key,
 		ed25519.NewKeyFromSeed(bytes.Repeat([]byte{2}, ed25519.SeedSize)).Public().(ed25519.PublicKey), time.Now())
 	must(err)
-	plan, err := fleet.Read([]string{at("sluice.tar.zst")}, time.Now())
+	op, err := repo.Open(ctx, h, s, key)
 	must(err)
-	must(plan.Mirror(ctx, s, func(int64, int64) {}))
-	op, err := fleet.Open(ctx, h, s, key)
+	first, err := verb.Bootstrap{Follow: contract.Section{"edge": "stable"},
+		Pipeline: []string{at("sluice.tar.zst")}}.Plan(ctx, op)
 	must(err)
-	must(op.Begin(ctx, "stable", contract.Setup{"": {"edge": "stable"}}))
-	shown, err := op.Look(ctx, contract.Target{Component: "sluice", Channel: "stable"})
-	must(err)
-	_, err = op.Promote(ctx, shown, fleet.Promotion{Release: plan.Release, Manifest: plan.Manifest})
+	defer first.Close()
+	_, err = first.Commit(ctx, verb.NoProgress{})
 	must(err)
 	return h.Deployment
 }

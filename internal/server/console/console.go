@@ -272,7 +272,7 @@ func (c *Console) known(r *http.Request, given string, fleets ...string) (visito
 }
 
 // stranger is the answer to whoever is unknown. He learns nothing, not even which deployments there are.
-var stranger = refuse(http.StatusUnauthorized, "this token does not count here, or not any more")
+var stranger = refuse(http.StatusUnauthorized, "this token is not valid here, or no longer")
 
 // holder returns whose token has a hash.
 func (c *Console) holder(ctx context.Context, fleet string, hash contract.Digest) (visitor, error) {

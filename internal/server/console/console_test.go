@@ -343,7 +343,7 @@ func TestTakenBack(t *testing.T) {
 	if left := d.console.open()[0].who.Label; left != "bob" {
 		t.Errorf("%s's command goes on", left)
 	}
-	if err := <-said; !strings.Contains(err.Error(), "does not count any more") &&
+	if err := <-said; !strings.Contains(err.Error(), "is no longer valid") &&
 		!strings.Contains(err.Error(), "was taken back") {
 		t.Error(err)
 	}
@@ -721,7 +721,7 @@ func TestPages(t *testing.T) {
 		t.Errorf("%d %s", status, page)
 	}
 	if status, page := ask(one, "POST", "/", url.Values{"token": {"wrong"}}, own); status != 403 ||
-		!strings.Contains(page, "does not count here") {
+		!strings.Contains(page, "is not valid here") {
 		t.Errorf("%d %s", status, page)
 	}
 	if status, page := ask(one, "POST", "/", url.Values{"token": {ann}}, own); status != 200 ||
@@ -778,7 +778,7 @@ func TestPages(t *testing.T) {
 	old := one.Jar.Cookies(at)
 	ask(one, "POST", "/bye", nil, own)
 	one.Jar.SetCookies(at, old)
-	const gone = "You are not signed in any more. If the console was started anew, it has stopped what ran"
+	const gone = "You are not signed in any more. If the console was restarted, it has stopped what ran"
 	if status, page := ask(one, "GET", "/shops/", nil, ""); status != 403 || !strings.Contains(page, gone) ||
 		strings.Contains(page, "not done") {
 		t.Errorf("with an old cookie: %d %s", status, page)

@@ -406,7 +406,7 @@ func (c *Console) job(r *http.Request, who visitor) (*job, error) {
 	j := c.jobs[cmp.Or(r.PathValue("id"), r.URL.Query().Get("id"))]
 	if j == nil || j.who.Label != who.Label || j.who.fleet != who.fleet {
 		return nil, refuse(http.StatusNotFound, "this command is not known any more: it has ended long ago, or the console "+
-			"was started anew. 'History' shows whether it has promoted something")
+			"was restarted. 'History' shows whether it has promoted something")
 	}
 	j.seen = time.Now()
 	return j, nil

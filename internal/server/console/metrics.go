@@ -22,7 +22,7 @@ type metrics struct {
 
 func newMetrics(c *Console) *metrics {
 	m := &metrics{refused: prometheus.NewCounter(prometheus.CounterOpts{Name: "sluice_console_refused_tokens_total",
-		Help: "Tries with a token that does not count."})}
+		Help: "Attempts with a token that is not valid."})}
 	m.Metrics = serve.NewMetrics("sluice_console", m.refused,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "sluice_console_commands",
 			Help: "Commands that run for somebody."}, func() float64 { return float64(len(c.open())) }))

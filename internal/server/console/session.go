@@ -103,7 +103,7 @@ func (c *Console) session(r *http.Request) (visitor, error) {
 		why = append(why, "This was not done.")
 	}
 	if _, err := r.Cookie(sessionCookie); err == nil && s.tokens == nil {
-		why = append(why, "You are not signed in any more. If the console was started anew, it has stopped what ran for "+
+		why = append(why, "You are not signed in any more. If the console was restarted, it has stopped what ran for "+
 			"you: 'History' shows whether that had promoted something.")
 	}
 	return visitor{}, refuse(http.StatusForbidden, "%s", strings.Join(why, " "))

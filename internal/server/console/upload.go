@@ -220,7 +220,7 @@ func (c *Console) place(who visitor, o *consoleapi.Order, dir string) error {
 		}
 		if up == "" {
 			return refuse(http.StatusNotFound, "the file that you have uploaded is not there any more: the console may have "+
-				"been started anew. Nothing was done. Run it again: that is safe")
+				"been restarted. Nothing was done. Run it again: that is safe")
 		}
 		name = harmless(name)
 		to := name

@@ -107,7 +107,7 @@ func (d *Door) certified(certs []*x509.Certificate) (caller, error) {
 	}
 	if _, err := certs[0].Verify(x509.VerifyOptions{Roots: d.Authorities(), Intermediates: between,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
-		return caller{}, refuse(http.StatusUnauthorized, "the certificate does not count: "+err.Error())
+		return caller{}, refuse(http.StatusUnauthorized, "the certificate is not valid: "+err.Error())
 	}
 	c, ok := d.spiffe(certs[0])
 	if !ok {

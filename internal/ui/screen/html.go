@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/internal/program"
+	"sluice/internal/phrase"
 )
 
 // MarkupEnv is the variable that makes a page print itself as a part of an HTML document: a console shows it to
@@ -95,7 +95,7 @@ func (p *Page) link(to, text string) string {
 	return fmt.Sprintf("<a href=\"%s\">%s</a>", safe(to), safe(text))
 }
 
-func safe(s string) string { return html.EscapeString(program.Plain(s)) }
+func safe(s string) string { return html.EscapeString(phrase.Plain(s)) }
 
 // HTML writes the page as a part of an HTML document. It uses no template: package html/template makes each program
 // that links it larger by more than a megabyte, and this one goes to all boxes.

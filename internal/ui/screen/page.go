@@ -15,6 +15,7 @@ import (
 	"github.com/rivo/uniseg"
 	"golang.org/x/term"
 
+	"sluice/internal/phrase"
 	"sluice/internal/program"
 )
 
@@ -101,7 +102,7 @@ func (p *Page) Item(name, format string, args ...any) {
 func (p *Page) Text(text string) {
 	var lines []string
 	for line := range strings.SplitSeq(text, "\n") {
-		line = program.Plain(line)
+		line = phrase.Plain(line)
 		lines, p.lines = append(lines, line), append(p.lines, []span{{Plain, line}})
 	}
 	p.blocks = append(p.blocks, block{Name: asItIs, Text: strings.Join(lines, "\n")})

@@ -3,7 +3,7 @@ package screen
 import (
 	"strings"
 
-	"sluice/internal/program"
+	"sluice/internal/phrase"
 )
 
 // A Table has columns that are as wide as what stands in them. If the window is too narrow for them all,
@@ -53,7 +53,7 @@ func (p *Page) Table(t Table) {
 	for _, r := range t.Rows {
 		cells := make([]string, len(t.Columns))
 		for i := range t.Columns {
-			cells[i] = program.Plain(r.Cells[i])
+			cells[i] = phrase.Plain(r.Cells[i])
 			if cells[i] != "" {
 				widths[i] = max(widths[i], wide(cells[i]), wide(t.Columns[i].Title))
 			}
@@ -64,7 +64,7 @@ func (p *Page) Table(t Table) {
 	for n, r := range rows {
 		p.row(t.Columns, widths, r, n == 0)
 		for _, note := range r.Notes {
-			p.fold(Plain, indent, program.Plain(note), t.Most)
+			p.fold(Plain, indent, phrase.Plain(note), t.Most)
 		}
 	}
 	p.table = len(p.lines)

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"flag"
+	"os"
+	"sync"
+
+	"sluice/internal/contract"
+	"sluice/internal/program"
+)
+
+// An output has the flags that say what a verb prints.
+type output struct {
+	json bool // standard output has nothing else
+	plan bool // nothing is changed
+}
+
+// jsonFlag adds -json to a verb that was released without it.
+func (o *output) jsonFlag(set *flag.FlagSet) {
+	set.BoolVar(&o.json, "json", false, "print the result as JSON")
+	program.IgnoreVariable(set, "json")
+}
+
+// planFlag adds -plan to a verb that was released without it.
+func (o *output) planFlag(set *flag.FlagSet) {
+	set.BoolVar(&o.plan, "plan", false, "only say what would change")
+	program.IgnoreVariable(set, "plan")
+}
+
+// say prints for a person: to standard output, unless that is for JSON.
+func (o output) say(format string, args ...any) {
+	if o.json {
+		program.Eprintf(format, args...)
+	} else {
+		program.Printf(format, args...)
+	}
+}
+
+// forPeople returns the stream that say prints to.
+func (o output) forPeople() *os.File {
+	if o.json {
+		return os.Stderr
+	}
+	return os.Stdout
+}
+
+func (o output) sayLines(lines []string) {
+	for _, line := range lines {
+		o.say("%s\n", line)
+	}
+}
+
+// result prints what a verb has done or would do, if JSON is wanted.
+func (o output) result(document any) error {
+	if !o.json {
+		return nil
+	}
+	return program.PrintJSON(contract.EncodeJSON(document))
+}
+
+func tell(text string) { program.Eprintf("%s\n", text) }
+
+// tellOnce returns a tell that does not repeat itself: a verb that loops meets the same things again.
+func tellOnce() func(string) {
+	var told sync.Map
+	return func(text string) {
+		if _, before := told.LoadOrStore(text, true); !before {
+			tell(text)
+		}
+	}
+}

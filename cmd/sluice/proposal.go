@@ -1,0 +1,156 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/operator/forecast"
+	"sluice/internal/operator/status"
+	"sluice/internal/operator/verb"
+	"sluice/internal/phrase"
+	"sluice/internal/program"
+	"sluice/internal/ui/screen"
+)
+
+// warnOf prints what an operator has to know of a promote even with -yes.
+func warnOf(p forecast.Proposal) {
+	for _, text := range allWarnings(p) {
+		program.Eprintf("warning: %s\n", text)
+	}
+	if p.Follow() > 0 && len(p.Reaches) == 0 {
+		program.Eprintf("warning: %s %s reaches no box for now. To see why: sluice status %[1]s\n", p.Component, p.To)
+	}
+	if p.Follow() == 0 && !slices.Contains(p.Followed, p.Channel) {
+		program.Eprintf("warning: %s\n", p.WhyNobody())
+	}
+	if len(p.Readers) > 0 {
+		program.Eprintf("Who can read the secrets: %s\n", boxes(p.Readers, maxReaders))
+	}
+}
+
+// showProposal shows what a promote changes, whom it reaches, and what restarts there.
+func showProposal(page *screen.Page, p forecast.Proposal, rollout verb.Rollout, now time.Time) {
+	switch {
+	case len(p.Changes) > 0:
+		page.Line(screen.Strong, "For boxes on channel %s:", p.Channel)
+		for _, change := range p.Changes {
+			page.Line(screen.Plain, "  %s", change)
+		}
+	case p.From == "":
+		page.Line(screen.Strong, "%s on %s: %s, the first there", p.Component, p.Channel, p.To)
+	case p.From == p.To:
+		page.Line(screen.Strong, "%s on %s: %s again", p.Component, p.Channel, p.To)
+	default:
+		page.Line(screen.Strong, "%s on %s: %s → %s", p.Component, p.Channel, p.From, p.To)
+	}
+	page.Item("reaches", "%s", reaches(p))
+	for _, apart := range []struct {
+		name string
+		rows []status.Row
+	}{{"held", p.Held}, {"too old", p.Old}, {"no bundle", p.Without}} {
+		if len(apart.rows) > 0 {
+			page.Item(apart.name, "%s", names(apart.rows))
+		}
+	}
+	if len(p.Silent) > 0 {
+		text := names(p.Silent)
+		if len(p.Silent) == 1 {
+			text += ", last seen " + p.Silent[0].Seen(now)
+		}
+		page.Item("silent", "%s", text)
+	}
+	if len(p.Readers) > 0 {
+		page.Item("readers", "%s", boxes(p.Readers, maxReaders))
+	}
+	showRemovals(page, p)
+	showUnits(page, p)
+	if p.Data != nil {
+		page.Item("data", "%s", dataOf(p, now))
+	}
+	if len(p.Reaches) > 0 {
+		page.Item("begins", "%s", begins(p, rollout))
+	}
+	if rollout.Life != nil && *rollout.Life > 0 {
+		page.Item("expires", "after %s, unless you refresh it", phrase.Exact(*rollout.Life))
+	}
+	for _, text := range allWarnings(p) {
+		page.Item("warning", "%s", text)
+	}
+}
+
+// dataOf says what a rollback means for the data of the services.
+func dataOf(p forecast.Proposal, now time.Time) string {
+	text, then := fmt.Sprintf("stays as %s has written it, so %s must be able to read that", p.From, p.To), ""
+	if len(p.Data.Boxes) > 0 {
+		then = ": -with-data puts that back, too"
+	}
+	if p.Data.Returns {
+		text = fmt.Sprintf("goes back to what %s had, and what was written since then is put aside", p.To)
+		then = ". A box without one stays on what it runs"
+	}
+	if len(p.Data.Boxes) == 0 {
+		return fmt.Sprintf("%s. No box is known to have a copy of what %s had%s", text, p.To, then)
+	}
+	return fmt.Sprintf("%s. A copy of what %s had, at most %s old, may still be on %s%s", text, p.To,
+		phrase.Short(now.Sub(p.Data.Oldest)), names(p.Data.Boxes), then)
+}
+
+// count counts boxes, or names the one.
+func count(boxes []contract.Label) string {
+	if len(boxes) == 1 {
+		return string(boxes[0])
+	}
+	return fmt.Sprintf("%d boxes", len(boxes))
+}
+
+func reaches(p forecast.Proposal) string {
+	switch {
+	case len(p.Reaches) > 0:
+		return boxes(labels(p.Reaches), maxNamed)
+	case p.Follow() > 0:
+		return "no box for now"
+	}
+	return "nobody: " + p.WhyNobody()
+}
+
+func begins(p forecast.Proposal, rollout verb.Rollout) string {
+	windows := p.Effects.Group(func(e forecast.Effect) []string {
+		if e.Window == "" {
+			return nil
+		}
+		return []string{e.Window}
+	})
+	text := "at once"
+	switch {
+	case rollout.Urgent && len(windows) == 0:
+		return "at once, whatever their windows"
+	case len(windows) == 1 && p.AllOf(windows[0].Boxes) && len(p.Changes) == 0:
+		return "only in the window " + windows[0].Items[0]
+	case p.Spread > 0:
+		text = fmt.Sprintf("one after the other, within %s", phrase.Exact(p.Spread))
+	}
+	for _, w := range windows {
+		what := count(w.Boxes)
+		if rollout.Urgent { // it is for values
+			what = "installs and removals on " + what
+		} else if len(p.Changes) > 0 { // they know it at once
+			what = "the services of " + what
+		}
+		text += fmt.Sprintf("; %s only in the window %s", what, w.Items[0])
+	}
+	return text
+}
+
+// schedule prints which box begins when.
+func schedule(page *screen.Page, slots []forecast.Slot, at contract.Time) {
+	t := screen.Table{Columns: []screen.Column{{Title: "BOX", Gives: true}, {Title: "BEGINS"}}}
+	for _, s := range slots {
+		t.Rows = append(t.Rows, screen.Row{Cells: []string{string(s.Label), s.At.Local().Format("15:04:05 MST")}})
+	}
+	if len(slots) > 0 {
+		page.Table(t)
+	}
+	page.Line(screen.Plain, "To do exactly this, run the same command now, with -at %s instead of -plan.", at)
+}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"slices"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/operator/status"
+	"sluice/internal/operator/verb"
+	"sluice/internal/ui/screen"
+)
+
+const (
+	few  = 20  // rows that are shown although nobody has to do anything about them
+	most = 500 // rows that a browser gets, which would otherwise take long to draw them
+)
+
+// A statusView is a result of `sluice status`, as people see it.
+type statusView struct {
+	verb.StatusResult
+	all bool // each box gets a row of its own
+	now time.Time
+}
+
+// show shows what needs a person, what moves, and the rest: by box if they are few, else by channel. Whoever sits at a
+// terminal sees its end, and whoever has a browser the top of the page.
+func (v statusView) show(p *screen.Page) {
+	rows, n := status.ByHealth(v.Rows), 0
+	for n < len(rows) && rows[n].Verdict().Health == status.NeedsPerson {
+		n++
+	}
+	need, rest := rows[:n], rows[n:]
+	if !v.all { // the version of component box says nothing to anybody
+		rest = slices.DeleteFunc(rest, func(r status.Row) bool { return r.Component == layout.Box })
+	}
+	troubles := status.Troubles(status.ByBox(need))
+	if v.all {
+		troubles = apart(need)
+	}
+	if p.Markup {
+		v.browser(p, troubles, rest)
+	} else {
+		v.terminal(p, troubles, rest)
+	}
+}
+
+func (v statusView) terminal(p *screen.Page, troubles [][]status.Row, rest []status.Row) {
+	boxes := troubles
+	if v.all || len(rest) <= few {
+		boxes = append(boxes, apart(rest)...)
+	}
+	section(p, "", boxTable(boxes, v.Rows, v.now))
+	if !v.all {
+		section(p, "", rollTable(v.Streams))
+	}
+	if !v.all && len(rest) > few {
+		section(p, "", streamTable(v.Streams, v.now, v.PastDays, false))
+	}
+	if c := status.Count(v.Rows); c.Boxes > 0 {
+		p.Line(screen.Strong, "%s", c)
+	}
+	if len(troubles) > 0 {
+		p.Line(screen.Plain, "What to do: sluice why %s", troubles[0][0].Label)
+	}
+	v.remarks(p)
+}
+
+func (v statusView) browser(p *screen.Page, troubles [][]status.Row, rest []status.Row) {
+	if c := status.Count(v.Rows); c.Boxes > 0 {
+		p.Headline(tones[c.Worst()], c.String())
+	}
+	if v.all {
+		troubles = append(troubles, apart(rest)...)
+	}
+	section(p, "", boxTable(troubles[:min(len(troubles), most)], v.Rows, v.now))
+	if more := len(troubles) - most; more > 0 {
+		p.Line(screen.Plain, "And %d more. Add a word to see fewer.", more)
+	}
+	if !v.all {
+		section(p, "Rolling", rollTable(v.Streams))
+		section(p, "Releases", streamTable(v.Streams, v.now, v.PastDays, true))
+		if len(rest) <= few {
+			section(p, "Boxes", boxTable(apart(rest), v.Rows, v.now))
+		} else {
+			p.Lead("status?all=true", "All boxes")
+		}
+	}
+	v.remarks(p)
+	if slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.New }) {
+		p.Do(offers(contract.Target{}, screen.Do{Text: "Accept new boxes", Args: []string{"trust", "accept"}})...)
+	}
+}
+
+// section adds a table, if something stands in it.
+func section(p *screen.Page, title string, t screen.Table) {
+	if len(t.Rows) == 0 {
+		return
+	}
+	if title != "" {
+		p.Heading(title)
+	}
+	p.Table(t)
+	p.Line(screen.Plain, "")
+}
+
+func (v statusView) remarks(p *screen.Page) {
+	for _, line := range slices.Concat(v.Advice, v.Expiries) {
+		p.Line(screen.Plain, "%s", line)
+	}
+}

@@ -1,0 +1,7 @@
+package contract
+
+// Actions of the audit.
+const (
+	ActionPromote  = "promote"
+	ActionRollback = "rollback"
+)

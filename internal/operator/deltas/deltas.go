@@ -1,0 +1,163 @@
+// Package deltas makes the deltas that let boxes download only what a release has changed.
+package deltas
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/dustin/go-humanize"
+
+	"sluice/internal/bundle"
+	"sluice/internal/contract"
+	"sluice/internal/durable"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/status"
+	"sluice/internal/outcome"
+	"sluice/internal/reason"
+	"sluice/internal/store"
+)
+
+// Which deltas are made. A box that finds none downloads the whole bundle, so it is enough to have those that pay.
+const (
+	minForDelta = 256 << 10 // bytes of a bundle: a smaller one comes as fast
+	maxForDelta = 1 << 30   // bytes that both builds have unpacked
+	maxBases    = 2         // releases that deltas are from
+)
+
+// Why a delta is left out, although nothing is wrong.
+var (
+	errNoGain   = errors.New("a delta would be more than half its size")
+	errTooLarge = errors.New("it is too large for a delta")
+)
+
+// Add returns the release of a plan with deltas from what most boxes run: with one, a box downloads what has
+// changed, and not the bundle. The plan is mirrored already, and the deltas are in the store, too, when Add returns.
+// Boxes do without them as well. So whatever goes wrong here, the operator is told, and the promote goes on.
+func Add(ctx context.Context, o *repo.Snapshot, shown repo.Head, p repo.Upload, rows []status.Row) contract.Release {
+	r := p.Release
+	r.Artifacts = maps.Clone(r.Artifacts)
+	for _, platform := range slices.Sorted(maps.Keys(r.Artifacts)) {
+		a := r.Artifacts[platform]
+		known := a.Deltas // it is on another channel, too
+		if c := shown.Payload.Current.Artifacts[platform]; c.ManifestSHA256 == a.ManifestSHA256 {
+			known = append(slices.Clone(known), c.Deltas...) // it is promoted again
+		}
+		a.Deltas = nil
+		for _, from := range bases(shown.Pointer, r.Version, rows) {
+			b, there := from.Artifacts[platform]
+			if !there || a.Size < minForDelta || b.ManifestSHA256 == a.ManifestSHA256 {
+				continue
+			}
+			i := slices.IndexFunc(known, func(d contract.Delta) bool { return d.FromManifestSHA256 == b.ManifestSHA256 })
+			if i >= 0 {
+				a.Deltas = append(a.Deltas, known[i])
+				continue
+			}
+			on := string(from.Version)
+			if len(r.Artifacts) > 1 {
+				on += fmt.Sprintf(" (%s)", platform)
+			}
+			d, err := makeDelta(ctx, o, p, platform, from.Version, b)
+			switch {
+			case ctx.Err() != nil: // somebody has stopped the command: nothing is promoted
+				return p.Release
+			case err == nil:
+				a.Deltas = append(a.Deltas, d)
+				o.Notice(fmt.Sprintf("Boxes on %s download %s of %s %s, and not %s.", on, humanize.IBytes(uint64(d.Size)),
+					p.Component, r.Version, humanize.IBytes(uint64(a.Size))))
+			case errors.Is(err, errNoGain), errors.Is(err, errTooLarge):
+				o.Notice(fmt.Sprintf("Boxes on %s download the whole bundle of %s %s: %s.", on, p.Component, r.Version, err))
+			default:
+				o.Notice(fmt.Sprintf("warning: boxes on %s download the whole bundle of %s %s: %s", on, p.Component,
+					r.Version, err))
+			}
+		}
+		r.Artifacts[platform] = a
+	}
+	return r
+}
+
+// bases returns the releases that most boxes of a channel run, of those that the pointer still tells of.
+func bases(p contract.Pointer, next contract.Version, rows []status.Row) []contract.Release {
+	run := map[contract.Version]int{}
+	for _, r := range rows {
+		if r.Follows(p.Target()) {
+			run[contract.Version(r.Running)]++
+		}
+	}
+	var all []contract.Release
+	for _, r := range append([]contract.Release{p.Payload.Current}, p.Payload.History...) {
+		told := slices.ContainsFunc(all, func(o contract.Release) bool { return o.Version == r.Version })
+		if run[r.Version] > 0 && r.Version != next && !told {
+			all = append(all, r)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b contract.Release) int { return cmp.Compare(run[b.Version], run[a.Version]) })
+	return all[:min(len(all), maxBases)]
+}
+
+// makeDelta makes a delta from an earlier release, proves it, and puts it into the store.
+func makeDelta(ctx context.Context, o *repo.Snapshot, p repo.Upload, platform contract.Platform, from contract.Version,
+	old contract.Artifact) (d contract.Delta, _ error) {
+	a := p.Release.Artifacts[platform]
+	if a.TarSize+old.TarSize > maxForDelta {
+		return d, errTooLarge
+	}
+	dir, err := os.MkdirTemp("", "sluice-delta-")
+	if err != nil {
+		return d, err
+	}
+	defer os.RemoveAll(dir)
+	was, is, proof := filepath.Join(dir, "old"), filepath.Join(dir, "new"), filepath.Join(dir, "proof")
+	if err := cmp.Or(os.Mkdir(was, 0o700), os.Mkdir(is, 0o700), os.Mkdir(proof, 0o700),
+		unpack(ctx, o, old, was), unpack(ctx, o, a, is)); err != nil {
+		return d, err
+	}
+	file, err := os.Create(filepath.Join(dir, "delta"))
+	if err != nil {
+		return d, err
+	}
+	defer file.Close()
+	if err := bundle.MakeDelta(ctx, file, was, is); err != nil {
+		return d, err
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return d, err
+	}
+	digest, size, err := contract.SumOf(file)
+	if err != nil {
+		return d, err
+	}
+	if size > a.Size/2 { // making the files takes a box some time, too
+		return d, errNoGain
+	}
+	if err := bundle.Prove(file, was, proof, a.ManifestSHA256); err != nil {
+		return d, err
+	}
+	d = contract.Delta{From: from, FromManifestSHA256: old.ManifestSHA256, Size: size, SHA256: digest,
+		Key: contract.BootstrapKey(p.Component, p.Release.Version, fmt.Sprintf("%s.%s.delta", platform, digest[:16]))}
+	return d, repo.MirrorFile(ctx, o.Store, file.Name(), a.By(d), func(int64) {})
+}
+
+// unpack unpacks a bundle of the store into an empty folder.
+func unpack(ctx context.Context, o *repo.Snapshot, a contract.Artifact, dir string) error {
+	body, err := o.Store.Open(ctx, a.Key, 0)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	// Whoever writes to the store could otherwise fill the disk here.
+	_, err = bundle.UnpackAny(&durable.Disk{Scratch: true}, io.LimitReader(body, a.Size), dir, a)
+	if errors.Is(err, bundle.ErrBad) && !errors.Is(err, store.ErrTransient) {
+		err = outcome.Refuse(reason.DigestMismatch, "%q of %s is not what was signed: find out who writes there (%w)", a.Key,
+			o.Store, err)
+	}
+	return err
+}

@@ -1,0 +1,273 @@
+// Package forecast says what a promote would do: which boxes it reaches, and what restarts on each.
+package forecast
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/setups"
+	"sluice/internal/operator/status"
+	"sluice/internal/outcome"
+)
+
+// dataLeft returns the boxes that have left a release so recently that they may still have a copy of its data. It goes
+// by how their promotes ended, because only root sees the copies: one may have gone early, for want of room.
+func dataLeft(followers iter.Seq[status.Row], v contract.Version, now time.Time) *DataLeft {
+	out := &DataLeft{}
+	for r := range followers {
+		ran := slices.DeleteFunc(slices.Clone(r.Endings), func(e contract.Ended) bool { return !status.EndedWell(e) })
+		for i := 1; i < len(ran); i++ {
+			at := ran[i-1].At.Time
+			if ran[i].Version != v || ran[i-1].Version == v || now.Sub(at) > contract.DataRetention {
+				continue
+			}
+			if out.Boxes = append(out.Boxes, r); out.Oldest.IsZero() || at.Before(out.Oldest) {
+				out.Oldest = at
+			}
+			break // the newest one counts
+		}
+	}
+	return out
+}
+
+// A Slot is when a box acts on a promote.
+type Slot struct {
+	Label contract.Label `json:"label"`
+	At    contract.Time  `json:"at"`
+}
+
+// Schedule returns when each box begins, if this is promoted at a given time. Every box computes the same for itself.
+func (p Proposal) Schedule(at time.Time) []Slot {
+	slots := make([]Slot, 0, p.Follow())
+	for r := range p.Boxes() {
+		label := contract.Label(r.Label)
+		offset := contract.SpreadOffset(p.Spread, label, p.Component, contract.At(at))
+		slots = append(slots, Slot{Label: label, At: contract.At(at.Add(offset))})
+	}
+	slices.SortFunc(slots, func(a, b Slot) int {
+		return cmp.Or(a.At.Compare(b.At.Time), cmp.Compare(a.Label, b.Label))
+	})
+	return slots
+}
+
+// A Proposal says what a promote changes, for whoever is to agree to it.
+type Proposal struct {
+	contract.Target
+	From contract.Version // "" if nothing was promoted there
+	To   contract.Version
+
+	Reaches  []status.Row // boxes that take it by themselves
+	Held     []status.Row // boxes whose owners have stopped updates
+	Silent   []status.Row // boxes that nobody hears: they take it once they are back
+	Old      []status.Row // boxes that can't read it
+	Without  []status.Row // boxes for whose platform it has nothing
+	Followed []contract.Channel
+
+	Effects  Effects // see AddEffects
+	Spread   time.Duration
+	Changes  []string         // of component box: what boxes will have otherwise
+	Rolls    status.Parts     // going back with component box
+	Readers  []contract.Label // of its secrets: see Encrypt
+	Data     *DataLeft        // of a rollback, if the data of the services could go back, too
+	Warnings []string
+}
+
+// DataLeft says which boxes may still have a copy of the data of the release that a rollback goes to.
+type DataLeft struct {
+	Returns bool // it goes back, too
+	Boxes   []status.Row
+	Oldest  time.Time // of these copies
+}
+
+// Propose says whom a release reaches in the place of what is shown. manifest is the newest version of a
+// manifest among its bundles. rows are those of all boxes.
+func Propose(ctx context.Context, o *repo.Snapshot, shown repo.Head, to contract.Release, manifest contract.Step,
+	rows []status.Row) Proposal {
+	shown.Payload.WithData = nil
+	return propose(ctx, o, shown, to, manifest, rows)
+}
+
+// propose is Propose for a promote that has what is left of shown in common with it.
+func propose(ctx context.Context, o *repo.Snapshot, shown repo.Head, to contract.Release, manifest contract.Step,
+	rows []status.Row) Proposal {
+	next := shown.Pointer
+	next.Payload.Current = to
+	step, _ := next.Needs()
+	p := Proposal{Target: shown.Target(), From: shown.Payload.Current.Version, To: to.Version,
+		Followed: followed(ctx, o, shown.Component, rows)}
+	p.Reaches = status.RoomFor(rows, p.Target)
+	for _, r := range rows {
+		if !r.Follows(p.Target) {
+			continue
+		}
+		_, there := to.For(contract.Platform(r.Platform))
+		switch {
+		case r.Held:
+			p.Held = append(p.Held, r)
+		case r.State == status.Silent:
+			p.Silent = append(p.Silent, r)
+		case r.Speaks.Check(contract.PointerLadder, step) != nil || r.Speaks.Check(contract.ManifestLadder, manifest) != nil:
+			p.Old = append(p.Old, r)
+		case !there:
+			p.Without = append(p.Without, r)
+		default:
+			p.Reaches = append(p.Reaches, r)
+		}
+	}
+	p.Spread = Spread(len(p.Reaches))
+	return p
+}
+
+// ProposeRollback is Propose and Foresee for a release of the history. Going back has no spread. For brief, see
+// Forecast.
+func ProposeRollback(ctx context.Context, o *repo.Snapshot, shown repo.Head, r repo.Rollback, rows []status.Row,
+	brief bool) (Proposal, error) {
+	i, err := o.Earlier(ctx, shown.Pointer, r)
+	if err != nil {
+		return Proposal{}, err
+	}
+	release := shown.Payload.Current
+	if i >= 0 {
+		release = shown.Payload.History[i]
+	}
+	forecast := Request{Upload: repo.Upload{Component: shown.Component, Release: release}, Urgent: r.Urgent, Brief: brief}
+	if shown.Component != layout.Box {
+		owns := o.ManifestOf(ctx, &shown.Pointer, release.Version).Data.Kept ||
+			o.ManifestOf(ctx, &shown.Pointer, shown.Payload.Current.Version).Data.Kept
+		r.WithData = r.WithData && owns
+		shown.Payload.WithData = r.Leaves(shown.Payload, i)
+		p := propose(ctx, o, shown, release, contract.One, rows)
+		p.Spread = 0
+		if owns {
+			p.Data = dataLeft(p.Boxes(), r.To, o.Now())
+			p.Data.Returns = r.WithData
+		}
+		p.Warnings = failedBefore(p)
+		forecast.WithData = shown.Payload.WithData
+		AddEffects(ctx, o, &p, forecast, rows)
+		return p, nil
+	}
+	p := Propose(ctx, o, shown, release, contract.One, rows)
+	p.Spread = 0
+	before, _, err := o.SetupOf(ctx, shown.Payload.Current)
+	if err != nil {
+		return p, err
+	}
+	after, _, err := o.SetupOf(ctx, release)
+	if err != nil {
+		return p, err
+	}
+	p.Changes = setups.Differences(before, after)
+	p.Rolls = status.Rolls(before, after)
+	p.Warnings = append(failedBefore(p), Retries(ctx, o, p.Channel, before, after, rows)...)
+	forecast.Setup = after
+	AddEffects(ctx, o, &p, forecast, rows)
+	return p, nil
+}
+
+// How boxes are spread if nobody says otherwise.
+const (
+	spreadStep = 30 * time.Second // for each box after the first
+	spreadMost = 5 * time.Minute
+)
+
+// Spread returns the spread for a number of boxes: one begins at once, but a fleet never restarts together.
+func Spread(boxes int) time.Duration {
+	return min(time.Duration(max(0, boxes-1))*spreadStep, spreadMost)
+}
+
+func (p Proposal) groups() [][]status.Row {
+	return [][]status.Row{p.Reaches, p.Held, p.Silent, p.Old, p.Without}
+}
+
+// Follow returns how many boxes follow the channel.
+func (p Proposal) Follow() (n int) {
+	for _, g := range p.groups() {
+		n += len(g)
+	}
+	return n
+}
+
+// Boxes returns all boxes that follow the channel.
+func (p Proposal) Boxes() iter.Seq[status.Row] {
+	return func(yield func(status.Row) bool) {
+		for _, g := range p.groups() {
+			for _, r := range g {
+				if !yield(r) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// AllOf reports whether some boxes, sorted by their labels, include all that a promote reaches.
+func (p Proposal) AllOf(boxes []contract.Label) bool {
+	return !slices.ContainsFunc(p.Reaches, func(r status.Row) bool {
+		_, there := slices.BinarySearch(boxes, contract.Label(r.Label))
+		return !there
+	})
+}
+
+// CanHalt returns an error if fewer boxes are accepted than must fail.
+func (p Proposal) CanHalt(haltAfter int) error {
+	n := 0
+	for r := range p.Boxes() {
+		if !r.New {
+			n++
+		}
+	}
+	if n < haltAfter {
+		return outcome.Config("-halt-after %d: only boxes that you have accepted count, and channel %s has %d of them. See "+
+			"'sluice trust accept'", haltAfter, p.Channel, n)
+	}
+	return nil
+}
+
+// followed returns the channels of a component that boxes follow. As long as none follows it, those count
+// that will be enrolled.
+func followed(ctx context.Context, o *repo.Snapshot, c contract.Component, rows []status.Row) []contract.Channel {
+	found := map[contract.Channel]bool{}
+	for _, r := range rows {
+		if ch := contract.Channel(r.Channel); r.Component == string(c) && ch.Valid() {
+			found[ch] = true
+		}
+	}
+	kind := o.Home.Deployment.Components[layout.Box]
+	if len(found) == 0 && c == layout.Box {
+		found[kind] = true
+	} else if len(found) == 0 {
+		setup, _, _, err := o.Setup(ctx, kind)
+		ch := setup.For("").Components()[c]
+		if c == layout.Pipeline {
+			ch = cmp.Or(ch, "stable")
+		}
+		found[ch] = err == nil
+	}
+	maps.DeleteFunc(found, func(ch contract.Channel, is bool) bool { return !is || !ch.Valid() })
+	return slices.Sorted(maps.Keys(found))
+}
+
+// WhyNobody says that no box follows a channel, and which ones are followed.
+func (p Proposal) WhyNobody() string {
+	var others []string
+	for _, ch := range p.Followed {
+		if ch == p.Channel {
+			return "no box has reported yet"
+		}
+		others = append(others, string(ch))
+	}
+	if len(others) == 0 {
+		return fmt.Sprintf("no box follows %s. To change that: sluice set %[1]s=%s", p.Component, p.Channel)
+	}
+	return fmt.Sprintf("no box follows %s on %s, only on %s", p.Component, p.Channel, strings.Join(others, ", "))
+}

@@ -1,0 +1,204 @@
+package heartbeats
+
+import (
+	"bytes"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/gob"
+	"hash"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/durable"
+	"sluice/internal/operator/profile"
+	"sluice/internal/store"
+)
+
+// CacheFile has what boxes said at the last look. Whoever removes it only makes the next look slower.
+const CacheFile = "looks"
+
+// Limits of it.
+const (
+	maxCache     = 1 << 30     // bytes
+	usualSize    = 1 << 10     // bytes of a box
+	lockPatience = time.Second // for the home's lock
+)
+
+// rewriteAfter is which part of the boxes must have said something new until the file is written again: one in 16. To
+// read fewer than that once more takes less time.
+const rewriteAfter = 16
+
+// A cached is what an object has said that was read and counted.
+type cached[T any] struct {
+	ETag string
+	By   []byte // the key that it was checked with, if that may change
+	What T
+	At   time.Time // when it was written, by the store's clock
+}
+
+// A cacheEntry is what a box has said, as far as it counted: a bad document is read and judged each time.
+type cacheEntry struct {
+	Beat cached[contract.Heartbeat]
+	Keys cached[contract.BoxKeys] // of a box that nobody has accepted
+}
+
+// cacheContent are what the next look need not read.
+type cacheContent struct {
+	Listed cached[contract.Digest] // the store's list of accepted boxes
+	Boxes  map[contract.Label]cacheEntry
+}
+
+// A Cache has the heartbeats that this process has checked, and those of earlier ones from the home. Nobody changes the
+// maps that are in it.
+type Cache struct {
+	Home       *profile.Home
+	Build      string       // of this program: what another one has checked is checked again
+	Background func(func()) // runs a write that nobody needs to wait for; nil: it is waited for
+
+	mu     sync.Mutex
+	under  string // what the verdicts depend on
+	looks  cacheContent
+	unkept int // how many of them the home does not have
+}
+
+// reread returns what an object says. If that was known before, nothing is checked again, and if the listing shows
+// that it still is the same object, nothing is read.
+func reread[T any](ctx context.Context, s store.Store, e store.Entry, limit int64, last cached[T],
+	check func(data []byte) (T, error)) (now cached[T], at time.Time, _ error) {
+	if e.ETag != "" && e.ETag == last.ETag {
+		return last, e.At, nil
+	}
+	object, err := s.Get(ctx, e.Key, limit, "")
+	if err != nil || object.ETag != "" && object.ETag == last.ETag {
+		return last, object.At, err
+	}
+	now = cached[T]{ETag: object.ETag, By: last.By}
+	now.What, err = check(object.Data)
+	return now, object.At, err
+}
+
+// recall returns the last looks under the same conditions.
+func (m *Cache) recall(under string) cacheContent {
+	h := m.Home
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.under == under {
+		return m.looks
+	}
+	m.under, m.looks, m.unkept = under, cacheContent{}, 0
+	if h.Dir == "" {
+		return m.looks
+	}
+	data, err := durable.ReadFile(h.Path(CacheFile), maxCache)
+	size := len(data) - sha256.Size
+	if err != nil || size < 0 {
+		return m.looks
+	}
+	seal := m.seal(under)
+	seal.Write(data[:size])
+	if !hmac.Equal(data[size:], seal.Sum(nil)) {
+		return m.looks
+	}
+	if kept, err := decodeCache(data[:size]); err == nil {
+		m.looks = kept
+	}
+	return m.looks
+}
+
+// keep remembers looks, of which some are new.
+func (m *Cache) keep(ctx context.Context, under string, all cacheContent, fresh int) {
+	h := m.Home
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.under != under {
+		return
+	}
+	if m.looks, m.unkept = all, m.unkept+fresh; h.Dir != "" && m.unkept > len(all.Boxes)/rewriteAfter {
+		m.unkept = 0 // also if it can't be written: the next look would not fare better
+		if m.Background == nil {
+			m.write(ctx, under, all)
+			return
+		}
+		m.Background(func() { m.write(ctx, under, all) })
+	}
+}
+
+// write writes looksFile. It does not matter if it can't: the disk may be full, or only there to read.
+func (m *Cache) write(ctx context.Context, under string, all cacheContent) {
+	h := m.Home
+	data, err := all.encode(m.seal(under))
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lockPatience)
+	defer cancel()
+	release, err := h.Lock(ctx)
+	if err != nil {
+		return
+	}
+	defer release()
+	_ = (&durable.Disk{Scratch: true}).WriteFile(h.Path(CacheFile), data, 0o600) // of a cut file, the seal is wrong
+}
+
+// A keptBox is a box in looksFile.
+type keptBox struct {
+	Label contract.Label
+	Heard cacheEntry
+	Ditto bool // it speaks what the one before it does
+}
+
+// encode returns looks as they are written, with their seal at the end. gob holds a whole value in memory, so each box
+// is one. Most boxes speak what the one before them does, and that would take half of the time: it is written once.
+func (l cacheContent) encode(seal hash.Hash) ([]byte, error) {
+	data := bytes.NewBuffer(make([]byte, 0, (1+len(l.Boxes))*usualSize))
+	out := gob.NewEncoder(data)
+	err := out.Encode(l.Listed)
+	var last contract.Speaks
+	for label, b := range l.Boxes {
+		if err != nil {
+			break
+		}
+		speaks := b.Beat.What.Speaks
+		k := keptBox{label, b, maps.EqualFunc(speaks, last, slices.Equal)}
+		if k.Ditto {
+			k.Heard.Beat.What.Speaks = nil
+		}
+		last, err = speaks, out.Encode(&k)
+	}
+	seal.Write(data.Bytes())
+	return seal.Sum(data.Bytes()), err
+}
+
+// decodeCache is the reverse of encode.
+func decodeCache(data []byte) (cacheContent, error) {
+	l, in := cacheContent{Boxes: map[contract.Label]cacheEntry{}}, gob.NewDecoder(bytes.NewReader(data))
+	if err := in.Decode(&l.Listed); err != nil {
+		return l, err
+	}
+	var last contract.Speaks
+	for {
+		var k keptBox
+		if err := in.Decode(&k); err == io.EOF {
+			return l, nil
+		} else if err != nil {
+			return l, err
+		}
+		if k.Ditto {
+			k.Heard.Beat.What.Speaks = last
+		}
+		last, l.Boxes[k.Label] = k.Heard.Beat.What.Speaks, k.Heard
+	}
+}
+
+// seal proves that this deployment's operators have written looks, and under which conditions. So a file that is
+// damaged, of another deployment, or from somebody who can only write there counts for nothing.
+func (m *Cache) seal(under string) hash.Hash {
+	mac := hmac.New(sha256.New, m.Home.Deployment.Enrolment)
+	mac.Write([]byte("looks " + under + "\x00"))
+	return mac
+}

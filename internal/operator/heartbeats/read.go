@@ -1,0 +1,271 @@
+// Package heartbeats reads what boxes report, checks their signatures, and caches the result.
+package heartbeats
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/operator/parallel"
+	"sluice/internal/outcome"
+	"sluice/internal/reason"
+	"sluice/internal/store"
+	"sluice/internal/trust"
+)
+
+// maxQueued is how many heartbeats may be listed and not read yet. So the listing, a page after the other, goes on
+// while the list of boxes is checked.
+const maxQueued = 1 << 17
+
+// A Heartbeat is a heartbeat from the store, or the reason why it can't be read.
+type Heartbeat struct {
+	Box contract.Label
+	contract.Heartbeat
+	Accepted contract.AcceptedBox // the zero value: no operator has accepted it
+	Written  time.Time            // by this machine's clock; zero if the store does not tell
+	Err      error
+
+	SetupDue time.Time // when it is to begin with a new setup at the latest; zero if there is none
+}
+
+// Age returns how old a heartbeat is, and how far the clock of its box is ahead. The
+// box's own time counts only if the store tells none: a clock that is wrong must not
+// make a silent box look alive, nor the other way round.
+func (b Heartbeat) Age(now time.Time) (age, ahead time.Duration) {
+	if b.Written.IsZero() {
+		age = now.Sub(b.At.Time)
+		return max(age, 0), max(-age, 0)
+	}
+	return max(now.Sub(b.Written), 0), b.At.Sub(b.Written)
+}
+
+// ErrSilent is the error of an accepted box without a heartbeat.
+var ErrSilent = errors.New("it was accepted, and has no heartbeat in the store")
+
+// A verifier checks what boxes say by the keys that they must have.
+type verifier struct {
+	Reader
+	listed   contract.Boxes                 // the accepted boxes
+	before   cacheContent                   // what was heard before
+	enrolled map[contract.Label]store.Entry // enrolments, as far as they are listed
+}
+
+// An listedBeat is a heartbeat that the store lists, and what it says.
+type listedBeat struct {
+	store.Entry
+	beat Heartbeat
+	now  cacheEntry
+}
+
+// A Reader reads what boxes have written to a store, under one trust document.
+type Reader struct {
+	Store  store.Store
+	Trust  trust.Set
+	Cache  *Cache
+	Notice func(string)
+}
+
+// A rosterFunc returns the accepted boxes. That takes long for a large fleet, so it runs while the store lists.
+type rosterFunc func(context.Context) (Roster, error)
+
+// All returns the heartbeats of all boxes. It reads those that were written since the last time.
+func (o Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, error) {
+	under := o.conditions()
+	answers, h, listed, err := o.readAll(ctx, accepted)
+	if err != nil {
+		return nil, err
+	}
+	all, fresh := cacheContent{cached[contract.Digest]{ETag: listed.ETag, What: listed.Sum},
+		make(map[contract.Label]cacheEntry, len(answers))}, 0
+	beats, there := make([]Heartbeat, 0, len(answers)), make(map[contract.Label]bool, len(answers))
+	for _, a := range answers {
+		label := a.beat.Box
+		there[label] = true
+		if a.beat.Err != nil {
+			a.now.Beat = cached[contract.Heartbeat]{}
+		}
+		if a.now.Beat.ETag != h.before.Boxes[label].Beat.ETag {
+			fresh++
+		}
+		if a.now.Beat.ETag != "" || a.now.Keys.ETag != "" {
+			all.Boxes[label] = a.now
+		}
+		if !store.IsNotExist(a.beat.Err) {
+			beats = append(beats, a.beat)
+		}
+	}
+	o.Cache.keep(ctx, under, all, fresh)
+	for label, box := range listed.Payload.Boxes {
+		if !there[label] {
+			beats = append(beats, Heartbeat{Box: label, Accepted: box, Err: ErrSilent})
+		}
+	}
+	return beats, nil
+}
+
+// readAll reads heartbeats while the store still lists more of them.
+func (o Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*listedBeat, h verifier, listed Roster,
+	_ error) {
+	ctx, stop := context.WithCancelCause(ctx) // after the first error, nobody needs the rest
+	defer stop(nil)
+	var all sync.WaitGroup
+	var strange []string
+	next, seen := make(chan *listedBeat, maxQueued), map[contract.Label]bool{}
+	all.Go(func() {
+		defer close(next)
+		err := o.Store.Entries(ctx, contract.StatusPrefix, func(e store.Entry) {
+			label, ok := contract.ParseBoxKey(e.Key, contract.StatusPrefix)
+			switch {
+			case !ok:
+				strange = append(strange, e.Key)
+				return
+			case seen[label]: // else a box that failed would count as several, and halt an update
+				return
+			}
+			seen[label] = true
+			answers = append(answers, &listedBeat{Entry: e})
+			next <- answers[len(answers)-1]
+		})
+		if err != nil {
+			stop(err)
+		}
+	})
+	listed, err := accepted(ctx)
+	h = verifier{Reader: o, listed: listed.Boxes, before: o.Cache.recall(o.conditions())}
+	if err == nil {
+		err = h.enrolments(ctx)
+	}
+	if err != nil {
+		stop(err)
+	}
+	for range parallel.Limit {
+		all.Go(func() {
+			for a := range next {
+				if ctx.Err() == nil {
+					a.beat, a.now = h.verify(ctx, a.Entry)
+				}
+			}
+		})
+	}
+	all.Wait()
+	if len(strange) > 0 { // a person could take such a name for a command
+		o.Notice(fmt.Sprintf("Strange objects in %s: %d, such as %q. No box has written them: find out who did, and "+
+			"remove them", o.Store, len(strange), strange[0]))
+	}
+	slices.SortFunc(answers, func(a, b *listedBeat) int { return cmp.Compare(a.Key, b.Key) }) // not every store does
+	return answers, h, listed, context.Cause(ctx)
+}
+
+// One reads the heartbeat of one box.
+func (o Reader) One(ctx context.Context, listed Roster, label contract.Label) Heartbeat {
+	h := verifier{Reader: o, listed: listed.Boxes}
+	b, _ := h.verify(ctx, store.Entry{Key: contract.StatusKey(label)})
+	if box, there := listed.Payload.Boxes[label]; there && store.IsNotExist(b.Err) {
+		b.Accepted, b.Err = box, ErrSilent
+	}
+	return b
+}
+
+// Keys returns the keys of an accepted box, or else those that it was enrolled with.
+func (o Reader) Keys(ctx context.Context, listed Roster, label contract.Label) (contract.BoxKeys, error) {
+	keys, err := (&verifier{Reader: o, listed: listed.Boxes}).keysOf(ctx, label)
+	return keys.What, err
+}
+
+// LastRoster returns the ETag and the digest of the list of accepted boxes, as the cache has them.
+func (o Reader) LastRoster() Roster {
+	last := o.Cache.recall(o.conditions()).Listed
+	return Roster{ETag: last.ETag, Sum: last.What}
+}
+
+// enrolments lists the enrolments, if many are known from the last look: then most need not be read again. A few are
+// read as fast.
+func (h *verifier) enrolments(ctx context.Context) error {
+	fresh := 0
+	for label := range h.before.Boxes {
+		if _, accepted := h.listed.Payload.Boxes[label]; !accepted {
+			fresh++
+		}
+	}
+	if fresh <= parallel.Limit {
+		return nil
+	}
+	h.enrolled = map[contract.Label]store.Entry{}
+	return h.Store.Entries(ctx, contract.EnrolmentPrefix, func(e store.Entry) {
+		if label, ok := contract.ParseBoxKey(e.Key, contract.EnrolmentPrefix); ok {
+			h.enrolled[label] = e
+		}
+	})
+}
+
+// keysOf returns the keys of an accepted box, or else those that it was enrolled with.
+func (h *verifier) keysOf(ctx context.Context, label contract.Label) (cached[contract.BoxKeys], error) {
+	if box, there := h.listed.Payload.Boxes[label]; there {
+		return cached[contract.BoxKeys]{What: box.BoxKeys}, nil
+	}
+	keys, err := h.enrolment(ctx, label)
+	if store.IsNotExist(err) {
+		err = outcome.Refuse(reason.BadSignature, "no box of this name was enrolled. If it is yours, enroll it again")
+	}
+	return keys, err
+}
+
+// enrolment returns the keys that a box has named when it was enrolled, unless they were
+// forgotten.
+func (h *verifier) enrolment(ctx context.Context, label contract.Label) (cached[contract.BoxKeys], error) {
+	e := h.enrolled[label]
+	e.Key = contract.EnrolmentKey(label)
+	keys, _, err := reread(ctx, h.Store, e, contract.MaxEnvelope, h.before.Boxes[label].Keys,
+		func(data []byte) (contract.BoxKeys, error) {
+			e, err := h.Trust.Enrolment(data, label)
+			return e.Payload.BoxKeys, err
+		})
+	if at, gone := h.listed.Payload.Forgotten[keys.What.Digest()]; err == nil && gone {
+		err = outcome.Refuse(reason.Replay, "this box was forgotten at %s, and somebody has put its enrolment back. If "+
+			"the box is yours, run 'sluice forget' once more, and enroll it again", at)
+	}
+	return keys, err
+}
+
+// verify reads a heartbeat, which counts if the box that it must be from has signed it. Of boxes that nobody has
+// accepted, those are heard that had the deployment file.
+func (h *verifier) verify(ctx context.Context, e store.Entry) (b Heartbeat, now cacheEntry) {
+	b.Box, _ = contract.ParseBoxKey(e.Key, contract.StatusPrefix)
+	keys, unknown := h.keysOf(ctx, b.Box)
+	if unknown == nil {
+		now.Keys = keys
+	}
+	last := h.before.Boxes[b.Box].Beat
+	if unknown != nil || !bytes.Equal(last.By, keys.What.Heartbeat) { // then it does not count any more
+		last = cached[contract.Heartbeat]{By: keys.What.Heartbeat}
+	}
+	now.Beat, b.Written, b.Err = reread(ctx, h.Store, e, contract.MaxReport, last,
+		func(data []byte) (contract.Heartbeat, error) {
+			if unknown != nil {
+				return contract.Heartbeat{}, unknown
+			}
+			return trust.Heartbeat(data, h.Trust.Document.Deployment, b.Box, ed25519.PublicKey(keys.What.Heartbeat))
+		})
+	// A box says something new each time. Whoever writes to the store can write the last words of a dead one again.
+	if !last.At.IsZero() && now.Beat.What.At.Equal(last.What.At.Time) && last.At.Before(b.Written) {
+		b.Written = last.At
+	}
+	now.Beat.At = b.Written
+	if skew, _ := h.Store.Skew(); !b.Written.IsZero() {
+		b.Written = b.Written.Add(skew)
+	}
+	b.Heartbeat, b.Accepted = now.Beat.What, h.listed.Payload.Boxes[b.Box]
+	return b, now
+}
+
+// conditions names all that decides what a document of a box says, beside its bytes and the key of the box.
+func (o Reader) conditions() string {
+	return o.Cache.Build + " " + o.Store.String() + " " + string(contract.Sum(o.Trust.Document.Encode()))
+}

@@ -1,0 +1,64 @@
+package operator
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/verb"
+)
+
+// later returns a snapshot that has read nothing yet, under the same trust document.
+func later(s *repo.Snapshot) *repo.Snapshot { return s.Under(s.Trust) }
+
+// apart is later with a repo of its own, so that its store, keys, actor and clock can be changed alone.
+func apart(s *repo.Snapshot) *repo.Snapshot {
+	r := *s.Repo
+	return r.Under(s.Trust)
+}
+
+func forget(ctx context.Context, o *repo.Snapshot, label contract.Label) error {
+	plan, err := verb.Forget{Label: label}.Plan(ctx, later(o))
+	if err != nil {
+		return err
+	}
+	return plan.Commit(ctx)
+}
+
+// fromCanary plans to give edge on stable what canary has. It returns the version that would be promoted, or why none
+// would.
+func fromCanary(t *testing.T, o *repo.Snapshot, minAge *time.Duration) (_ contract.Version, skipped string, _ error) {
+	t.Helper()
+	plan, err := verb.Update{Source: verb.OtherChannel{Channel: "canary", MinAge: minAge}, Component: "edge",
+		Channel: "stable"}.Plan(t.Context(), later(o), verb.NoProgress{})
+	switch {
+	case err != nil:
+		return "", "", err
+	case len(plan.Steps)+len(plan.Skips) != 1:
+		t.Fatalf("it plans %+v, and skips %+v", plan.Steps, plan.Skips)
+	case len(plan.Skips) == 1:
+		return "", plan.Skips[0].Text, nil
+	}
+	return plan.Steps[0].To, "", nil
+}
+
+// patient is a rollout whose timeout no test reaches.
+var patient = verb.Rollout{Guard: verb.Guard{Wait: true, Timeout: time.Hour}}
+
+func unobserved([]*verb.Followed, string) {}
+
+// commit writes a plan, which has come with err.
+func commit(t *testing.T, plan *verb.Plan, err error) verb.Result {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer plan.Close()
+	result, err := plan.Commit(t.Context(), verb.NoProgress{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}

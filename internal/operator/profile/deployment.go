@@ -1,0 +1,50 @@
+package profile
+
+import (
+	"io"
+	"os"
+
+	"sluice/internal/contract"
+	"sluice/internal/operator/userfile"
+	"sluice/internal/outcome"
+)
+
+// ReadDeployment reads a deployment file.
+func ReadDeployment(path string) (contract.Deployment, error) {
+	data, err := userfile.Read(path, contract.MaxEnvelope,
+		"'sluice init -o FILE' writes the deployment file: get it from whoever did that")
+	if err != nil {
+		return contract.Deployment{}, err
+	}
+	return decodeDeployment(path, data)
+}
+
+// ReceiveDeployment reads a deployment file from standard input. So no other machine gets a copy of the
+// secret that it is.
+func ReceiveDeployment() (contract.Deployment, error) {
+	data, err := io.ReadAll(io.LimitReader(os.Stdin, contract.MaxEnvelope+1))
+	if err != nil {
+		return contract.Deployment{}, outcome.Config("reading standard input: %w", err)
+	}
+	return decodeDeployment("standard input", data)
+}
+
+func decodeDeployment(name string, data []byte) (contract.Deployment, error) {
+	d, err := contract.Spoken.DecodeDeployment(data)
+	if err != nil {
+		return d, &outcome.ConfigError{Err: &BadDeployment{data, contract.In(name, err)}}
+	}
+	return d, nil
+}
+
+// A BadDeployment is a file that was given as a deployment file, and does not decode as one.
+type BadDeployment struct {
+	Data []byte // it may have come from standard input, which nobody can read twice
+	Err  error
+}
+
+func (e *BadDeployment) Error() string {
+	return e.Err.Error() + ". Is it the deployment file, which 'sluice init' wrote?"
+}
+
+func (e *BadDeployment) Unwrap() error { return e.Err }

@@ -1,0 +1,123 @@
+package repo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/operator/heartbeats"
+	"sluice/internal/operator/status"
+)
+
+func (o *Snapshot) Reader() heartbeats.Reader {
+	return heartbeats.Reader{Store: o.Store, Trust: o.Trust, Cache: o.Cache, Notice: o.Notice}
+}
+
+// heartbeats returns those of all boxes.
+func (o *Snapshot) heartbeats(ctx context.Context) ([]heartbeats.Heartbeat, error) {
+	return once(&o.beats, func() ([]heartbeats.Heartbeat, error) { return o.Reader().All(ctx, o.Roster) })
+}
+
+// Heartbeat reads that of one box.
+func (o *Snapshot) Heartbeat(ctx context.Context, label contract.Label) (heartbeats.Heartbeat, error) {
+	listed, err := o.Roster(ctx)
+	if err != nil {
+		return heartbeats.Heartbeat{}, err
+	}
+	return o.Reader().One(ctx, listed, label), nil
+}
+
+// followers are the heartbeats, and what follows from a setup that a box is about to take: between
+// 'sluice set edge=stable' and its next word, it follows edge already. They come with the pointers of
+// what they follow.
+func (o *Snapshot) followers(ctx context.Context,
+	beats []heartbeats.Heartbeat) ([]heartbeats.Heartbeat, status.PointerStates) {
+	shown := status.PointerStates{}
+	o.show(ctx, shown, beats)
+	more := false
+	for i, b := range beats {
+		own, there := b.Components[layout.Box]
+		ch := contract.Channel(own.Channel)
+		p := shown[contract.Target{Component: layout.Box, Channel: ch}].Pointer
+		if b.Err != nil || !there || p == nil || own.Held {
+			continue
+		}
+		if !status.TakesSetup(b, p, o.Now()) {
+			continue
+		}
+		setup, _, _ := o.SetupOf(ctx, p.Payload.Current) // without it, what boxes report is all that is known
+		all := maps.Clone(b.Components)
+		for c, next := range setup.For(b.Label).Components() {
+			if _, reported := all[c]; !reported {
+				all[c] = contract.ComponentStatus{Channel: string(next)}
+			}
+		}
+		if !more {
+			beats = slices.Clone(beats) // they are the snapshot's
+			more = true
+		}
+		beats[i].Components = all
+		beats[i].SetupDue = status.LastTurn(p)
+	}
+	if more {
+		o.show(ctx, shown, beats)
+	}
+	return beats, shown
+}
+
+// TrustedHeartbeats returns the heartbeats that count for what is promoted: those of accepted boxes, or
+// of all while nobody has accepted any. Whoever has an old deployment file can report, too.
+func (o *Snapshot) TrustedHeartbeats(ctx context.Context) ([]heartbeats.Heartbeat, error) {
+	beats, err := o.heartbeats(ctx)
+	accepted := slices.DeleteFunc(slices.Clone(beats), func(b heartbeats.Heartbeat) bool { return b.Accepted.At.IsZero() })
+	if len(accepted) > 0 {
+		return accepted, err
+	}
+	return beats, err
+}
+
+// Rows reads pointers and heartbeats, and returns the state of every box. A heartbeat
+// that can't be read is a row of its own. If this build is too old for a pointer, it
+// uses only the routing core.
+func (o *Snapshot) Rows(ctx context.Context) ([]status.Row, error) {
+	beats, err := o.heartbeats(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return o.RowsOf(ctx, beats), nil
+}
+
+// RowsOf returns the state of the boxes with these heartbeats.
+func (o *Snapshot) RowsOf(ctx context.Context, beats []heartbeats.Heartbeat) []status.Row {
+	beats, pointers := o.followers(ctx, beats)
+	return status.Rows(beats, pointers, o.Now())
+}
+
+// show reads the pointers of all that boxes follow, except those that are known.
+func (o *Snapshot) show(ctx context.Context, known status.PointerStates, beats []heartbeats.Heartbeat) {
+	var targets []contract.Target
+	for _, b := range beats {
+		for name, c := range b.Components {
+			t := contract.Target{Component: name, Channel: contract.Channel(c.Channel)}
+			if _, there := known[t]; !there && b.Err == nil && t.Channel.Valid() {
+				known[t], targets = status.PointerState{}, append(targets, t)
+			}
+		}
+	}
+	for i, read := range o.read(ctx, targets...) {
+		t, p, err := targets[i], read.pointer, read.err
+		var upgrade *contract.UpgradeError
+		if core, cerr := contract.DecodeCore(read.object.Data); cerr == nil && errors.As(err, &upgrade) {
+			err = fmt.Errorf("%w (%s on %s, promoted at %s)", upgrade, core.Component, core.Channel, core.PromotedAt)
+		}
+		if err != nil || p.PromotedAt.IsZero() {
+			known[t] = status.PointerState{Err: err}
+		} else {
+			known[t] = status.PointerState{Pointer: &p.Pointer}
+		}
+	}
+}

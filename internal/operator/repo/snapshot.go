@@ -1,0 +1,172 @@
+// Package repo reads and writes the store of a deployment. A Snapshot reads; a Repo signs and writes (swap.go).
+// Neither ever speaks to a box.
+package repo
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"os"
+	"os/user"
+	"slices"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/operator/heartbeats"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/status"
+	"sluice/internal/outcome"
+	"sluice/internal/store"
+	"sluice/internal/trust"
+)
+
+// Actor returns the name that the audit gets: user and host.
+func Actor() string {
+	host, _ := os.Hostname()
+	if u, err := user.Current(); err == nil {
+		return u.Username + "@" + host
+	}
+	return host
+}
+
+// Signs returns nil if boxes accept a promote that the operator's keys have signed.
+func (o *Snapshot) Signs(t contract.Target) error {
+	if only := o.Scope.Only; len(only) > 0 && !slices.Contains(only, t) {
+		return outcome.Config("%s may promote only %s, and not %s", o.Actor, only, t)
+	}
+	if o.Scope.NoSetups && t.Component == layout.Box {
+		return outcome.Config("%s may not say what boxes run: that is for owners", o.Actor)
+	}
+	err := o.Trust.Suffices(t, publics(o.Keys)...)
+	if err == nil {
+		err = o.Trust.Expired(contract.At(time.Now()))
+	}
+	var word *outcome.Error
+	if errors.As(err, &word) { // which is for boxes
+		err = word.Err
+	}
+	if err != nil {
+		return outcome.Config("can't promote: %w. See 'sluice trust show'", err)
+	}
+	return nil
+}
+
+func publics(keys []ed25519.PrivateKey) []ed25519.PublicKey {
+	var out []ed25519.PublicKey
+	for _, k := range keys {
+		out = append(out, k.Public().(ed25519.PublicKey))
+	}
+	return out
+}
+
+// A Repo is the store of a deployment, with what this machine knows of it and who acts on it. It is read through a
+// Snapshot.
+type Repo struct {
+	Store  store.Store
+	Home   *profile.Home
+	Keys   []ed25519.PrivateKey
+	Actor  string // for the audit
+	Scope  Scope
+	Now    func() time.Time
+	Notice func(string) // gets what the operator should know although nothing has failed
+	Cache  *heartbeats.Cache
+}
+
+// A Scope limits what an actor may promote, whatever the keys may sign. The zero value limits nothing.
+type Scope struct {
+	Only     []contract.Target // empty: any
+	NoSetups bool              // a build server does not say what boxes run
+}
+
+// NewRepo returns the repo of a home. It reads nothing yet.
+func NewRepo(h *profile.Home, s store.Store, keys ...ed25519.PrivateKey) *Repo {
+	return &Repo{Store: s, Home: h, Keys: keys, Actor: Actor(), Now: time.Now, Notice: func(string) {},
+		Cache: &heartbeats.Cache{Home: h}}
+}
+
+// A Snapshot is the store at one moment, under the trust document of that moment. It reads each document once, when
+// it is first asked for, so its answers agree with each other. Whatever loops or waits takes a new one.
+//
+// Callers don't change what it returns, and don't use it from two goroutines at once.
+type Snapshot struct {
+	*Repo
+	Trust trust.Set
+
+	replacing bool // see Replacing
+	*documents
+}
+
+// documents are what a snapshot has read.
+type documents struct {
+	pointers  map[contract.Target]readPointer
+	manifests map[contract.Digest]answered[contract.Manifest]
+	setups    map[contract.Digest]answered[readSetup]
+	roster    *answered[heartbeats.Roster]
+	beats     *answered[[]heartbeats.Heartbeat]
+}
+
+// An answered is how a read has ended.
+type answered[T any] struct {
+	value T
+	err   error
+}
+
+// once returns what is in a place, which read fills the first time.
+func once[T any](place **answered[T], read func() (T, error)) (T, error) {
+	if *place == nil {
+		value, err := read()
+		*place = &answered[T]{value, err}
+	}
+	return (*place).value, (*place).err
+}
+
+// onceFor is once for a document with a digest.
+func onceFor[T any](known map[contract.Digest]answered[T], digest contract.Digest, read func() (T, error)) (T, error) {
+	if _, there := known[digest]; !there {
+		value, err := read()
+		known[digest] = answered[T]{value, err}
+	}
+	return known[digest].value, known[digest].err
+}
+
+// Snapshot follows the store's trust documents to the newest. With an error it still returns how far it came: a build
+// that is too old for the newest can go on reading.
+func (r *Repo) Snapshot(ctx context.Context) (*Snapshot, error) {
+	if len(r.Keys) > contract.MaxSignatures {
+		return nil, outcome.Usage("%d keys are too many: boxes check %d signatures", len(r.Keys), contract.MaxSignatures)
+	}
+	set, err := followTrust(ctx, r.Home, r.Store)
+	if skew, known := r.Store.Skew(); err == nil && known && skew.Abs() > status.MaxSkew && len(r.Keys) > 0 {
+		err = outcome.Config("this machine's clock differs by %s from that of %s: set it, because boxes order promotes "+
+			"by time", skew.Abs().Round(time.Second), r.Store)
+	}
+	return r.Under(set), err
+}
+
+// Under returns a snapshot under a given trust document, such as one that is about to be published.
+func (r *Repo) Under(set trust.Set) *Snapshot {
+	return &Snapshot{Repo: r, Trust: set, documents: &documents{
+		pointers:  map[contract.Target]readPointer{},
+		manifests: map[contract.Digest]answered[contract.Manifest]{},
+		setups:    map[contract.Digest]answered[readSetup]{},
+	}}
+}
+
+// WithNotice returns the same repo with another receiver of its notices.
+func (r Repo) WithNotice(notice func(string)) *Repo {
+	r.Notice = notice
+	return &r
+}
+
+// Replacing returns a view in which a pointer that is not trusted, or a setup that can't be read, is as good as none.
+// A promote then writes over it.
+func (s Snapshot) Replacing() *Snapshot {
+	s.replacing = true
+	return &s
+}
+
+// Open returns the first snapshot of a new repo.
+func Open(ctx context.Context, h *profile.Home, s store.Store, keys ...ed25519.PrivateKey) (*Snapshot, error) {
+	return NewRepo(h, s, keys...).Snapshot(ctx)
+}

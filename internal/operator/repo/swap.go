@@ -1,0 +1,223 @@
+package repo
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/outcome"
+	"sluice/internal/store"
+	"sluice/internal/trust"
+)
+
+// SwapTries is how often a promote begins again when somebody else has refreshed the
+// pointer meanwhile.
+const SwapTries = 5
+
+// BumpSerial rings the bell: it changes control/serial, so that boxes look for news. The
+// content means nothing, since nobody signs it.
+func BumpSerial(ctx context.Context, s store.Store, now time.Time) error {
+	_, err := store.PutBytes(ctx, s, contract.SerialKey, []byte(contract.At(now).String()+" "+rand.Text()+"\n"),
+		store.Condition{})
+	return err
+}
+
+// A change is one write of a pointer.
+type change struct {
+	op       string        // its random id: if the store's answer gets lost, readBack looks for it in the audit
+	manifest contract.Step // the newest version of a manifest among the bundles that it brings
+	strand   bool          // it is written even if boxes of the channel can't read it
+	at       time.Time     // its time; zero: now
+	// edit returns the action for the audit, or "" if it is no promote: then the promote time stays.
+	edit func(s *Snapshot, p *contract.Pointer, now time.Time) (action string, err error)
+}
+
+// swap changes a channel's pointer from the head that its caller has shown: edit, sign, compare and swap. It bumps the
+// serial last, so that a box which that wakes finds the new pointer.
+func (r *Repo) swap(ctx context.Context, shown Head, c change) (Head, error) {
+	t := shown.Target()
+	for range SwapTries {
+		s, err := r.Snapshot(ctx) // trust may have moved on while somebody was asked
+		if err != nil {
+			return Head{}, err
+		}
+		next, data, err := s.sign(ctx, shown, c)
+		if err != nil {
+			return Head{}, err
+		}
+		written := Head{Pointer: next}
+		key := contract.PointerKey(t.Component, t.Channel, contract.WrittenMajor)
+		written.etag, err = store.PutBytes(ctx, r.Store, key, data,
+			store.Condition{IfMatch: shown.etag, IfNone: shown.etag == ""})
+		if err != nil {
+			var again bool
+			if written, again, err = r.Under(s.Trust).readBack(ctx, shown, next, c.op, err); err != nil {
+				return Head{}, err
+			}
+			if again {
+				shown = written
+				continue
+			}
+		}
+		if _, err := r.Under(s.Trust).Head(ctx, t); err != nil { // remembers it
+			r.Notice(fmt.Sprintf("%s on %s is written, and can't be read again: %s", t.Component, t.Channel, err))
+		}
+		if err := BumpSerial(ctx, r.Store, r.Now()); err != nil {
+			return written, fmt.Errorf("%s on %s is now %s, but control/serial could not be written: boxes will notice within "+
+				"the hour: %w", t.Component, t.Channel, next.Payload.Current.Version, err)
+		}
+		return written, nil
+	}
+	return Head{}, fmt.Errorf("writing the pointer of %s on %s: others changed it %d times in a row: try again",
+		t.Component, t.Channel, SwapTries)
+}
+
+// sign returns the pointer that a change makes of a head, and its signed form, if boxes and this machine will take it.
+func (o *Snapshot) sign(ctx context.Context, shown Head, c change) (next contract.Pointer, data []byte, _ error) {
+	t := shown.Target()
+	if err := o.CheckMajor(ctx, t); err != nil {
+		return next, nil, err
+	}
+	if err := o.Signs(t); err != nil {
+		return next, nil, err
+	}
+	now, err := o.promoteTime(shown, c.at)
+	if err != nil {
+		return next, nil, err
+	}
+	next = shown.Pointer
+	action, err := c.edit(o, &next, now)
+	if err != nil {
+		return next, nil, err
+	}
+	if action == "" && o.Delegated(shown) {
+		return next, nil, outcome.Config("%s on %s was promoted with a key that is only for it: refresh it with that key, "+
+			"or promote it yourself", t.Component, t.Channel)
+	}
+	next.Deployment = o.Trust.Document.Deployment
+	next.Trust = o.Trust.Number
+	if action != "" {
+		next.PromotedAt = contract.At(now)
+		entry := contract.Audit{Action: action, From: string(shown.Payload.Current.Version),
+			To: string(next.Payload.Current.Version), Actor: o.Actor, At: next.PromotedAt, Op: c.op}
+		next.Payload.Audit = append([]contract.Audit{entry}, next.Payload.Audit...)
+	}
+	if data, err = o.fit(&next); err != nil {
+		return next, nil, err
+	}
+	if !c.strand {
+		if err := o.readable(ctx, shown.Pointer, next, c.manifest); err != nil {
+			return next, nil, err
+		}
+	}
+	// Once such a pointer is written, no verb would go on from there.
+	if _, err := o.Home.CheckVersions(next, false); outcome.IsRefused(err) {
+		return next, nil, fmt.Errorf("%s on %s stays as it is: %w", t.Component, t.Channel, err)
+	}
+	return next, data, nil
+}
+
+// promoteTime returns the time for the next promote: the planned one, or now. It is newer than the last, even if this
+// clock went backwards, because boxes refuse anything else as a replay.
+func (o *Snapshot) promoteTime(shown Head, planned time.Time) (time.Time, error) {
+	t, now := shown.Target(), planned
+	if now.IsZero() {
+		now = o.Now()
+	}
+	if shown.PromotedAt.Sub(now) > SignAhead && o.Delegated(shown) {
+		return now, outcome.Config("%s on %s was promoted with a time in the future, %s, by key %s, which is only for it. "+
+			"Every later promote would need a later time. Remove the key (sluice trust remove), then promote with -replace",
+			t.Component, t.Channel, shown.PromotedAt, strings.Join(shown.by.KeyIDs, ", "))
+	}
+	last, err := o.LastPromote(t)
+	if err != nil {
+		return now, err
+	}
+	if last.Before(shown.PromotedAt.Time) {
+		last = shown.PromotedAt
+	}
+	if earliest := last.Add(time.Nanosecond); now.Before(earliest) {
+		now = earliest
+	}
+	if now.UTC().Year() > lastYear {
+		return now, fmt.Errorf("%s on %s was promoted in the year %d, and no promote can be newer. Remove the key that "+
+			"signed it (sluice trust), then promote with -replace", t.Component, t.Channel, last.Year())
+	}
+	return now, nil
+}
+
+// readBack finds out what became of a write that failed. Its answer may have been lost;
+// or the HTTP client sent it twice, and the second lost against the first. There are
+// three results: already yours, lost to somebody, or again, which means that nothing
+// was written and the caller can start over, on top of what it gets.
+func (o *Snapshot) readBack(ctx context.Context, shown Head, next contract.Pointer, op string,
+	lost error) (found Head, again bool, _ error) {
+	what := fmt.Sprintf("%s on %s", shown.Component, shown.Channel)
+	o.replacing = shown.replacing
+	found, err := o.Head(ctx, shown.Target())
+	if err != nil {
+		return found, false, fmt.Errorf("%w; reading back: %w: can't tell whether %s was written. You can run this again, "+
+			"if 'sluice status' does not show it", lost, err, what)
+	}
+	mine := slices.IndexFunc(found.Payload.Audit, func(a contract.Audit) bool { return a.Op == op })
+	refresh := next.PromotedAt.Equal(shown.PromotedAt.Time)
+	switch {
+	case mine == 0 || refresh && string(found.Encode()) == string(next.Encode()):
+		o.Notice(fmt.Sprintf("the store's answer was lost, but %s is already yours", what))
+		return found, false, nil
+	case mine > 0:
+		last := found.Payload.Audit[0]
+		o.Notice(fmt.Sprintf("the store's answer was lost, but %s is already yours; since then %s made it %s (%s)",
+			what, last.Actor, last.To, last.Action))
+		return found, false, nil
+	case found.etag == shown.etag && errors.Is(lost, store.ErrTransient):
+		return found, false, fmt.Errorf("%w: nothing of %s was written: try again", lost, what)
+	case found.etag == shown.etag && !errors.Is(lost, store.ErrConflict):
+		return found, false, lost
+	// Nobody promoted: the write conflicted with a refresh, or with nothing at all. And a
+	// refresh goes on top of any promote.
+	case found.same(shown) || refresh:
+		return found, true, nil
+	}
+	last := contract.Audit{Actor: "somebody"}
+	if len(found.Payload.Audit) > 0 {
+		last = found.Payload.Audit[0]
+	}
+	return found, false,
+		fmt.Errorf("lost to %s, who made %s %s (%s) at %s: yours was not promoted. See 'sluice status', and run "+
+			"this again if you still want it", last.Actor, what, found.Payload.Current.Version, last.Action, found.PromotedAt)
+}
+
+// fit signs a pointer. If it is too large for a box to read, fit drops the oldest
+// entries, those of the audit first.
+func (o *Snapshot) fit(p *contract.Pointer) ([]byte, error) {
+	p.Payload.History = p.Payload.History[:min(len(p.Payload.History), contract.MaxHistory)]
+	p.Payload.Audit = p.Payload.Audit[:min(len(p.Payload.Audit), contract.MaxAudit)]
+	for {
+		data := trust.Sign(contract.PointerLadder, p.Encode(), o.Keys...).Encode()
+		switch {
+		case len(data) <= contract.MaxPointer:
+			return data, nil
+		case len(p.Payload.Audit) > 1:
+			p.Payload.Audit = p.Payload.Audit[:len(p.Payload.Audit)-1]
+		case len(p.Payload.History) > 1:
+			p.Payload.History = p.Payload.History[:len(p.Payload.History)-1]
+		default:
+			return nil, fmt.Errorf("the pointer of %s would have %d bytes, but the limit is %d: promote fewer platforms",
+				p.Component, len(data), contract.MaxPointer)
+		}
+	}
+}
+
+// lastYear is the last year in which a promote can still be followed by a newer one.
+const lastYear = 9998
+
+// SignAhead is how far in the future the promote time of a pointer may be for it to be
+// signed again. Operators' clocks differ by less. A later time is the mark of a
+// fast-forward attack, which the new document is to undo.
+const SignAhead = 5 * time.Minute

@@ -1,0 +1,72 @@
+package setups
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/status"
+)
+
+// Changes returns what each change of component box has changed, by its index; nothing of one whose releases
+// can't be read, or for which nothing vouches any more.
+func Changes(ctx context.Context, o *repo.Snapshot, changes []status.Change) map[int][]string {
+	out, setups := map[int][]string{}, map[contract.Target]map[string]contract.Setup{}
+	for i, c := range changes {
+		t := contract.Target{Component: c.Component, Channel: c.Channel}
+		if c.Component != layout.Box {
+			continue
+		}
+		if setups[t] == nil {
+			setups[t] = map[string]contract.Setup{"": {}}
+			shown, _ := o.Head(ctx, t) // History has told what is wrong with it
+			for _, r := range repo.ReleasesOf(&shown.Pointer) {
+				if s, _, err := o.SetupOf(ctx, r); err == nil {
+					setups[t][string(r.Version)] = s
+				}
+			}
+		}
+		for _, version := range []string{c.From, c.To} {
+			if _, read := setups[t][version]; !read {
+				setups[t][version] = formerSetup(ctx, o, t, contract.Version(version))
+			}
+		}
+		before, after := setups[t][c.From], setups[t][c.To]
+		if before != nil && after != nil {
+			out[i] = Differences(before, after)
+		}
+	}
+	return out
+}
+
+// formerSetup reads a setup that the pointer does not name any more, such as one that was rolled back. It returns nil
+// unless this machine has seen it signed: anybody who writes to the store can put other bytes there.
+func formerSetup(ctx context.Context, o *repo.Snapshot, t contract.Target, v contract.Version) contract.Setup {
+	signed, seen := o.Home.SignedManifest(t, contract.Any, v)
+	if !seen {
+		return nil
+	}
+	name := repo.AssetName(layout.Box, v, contract.Any)
+	object, err := o.Store.Get(ctx, contract.BootstrapKey(layout.Box, v, name), contract.MaxSetupRelease, "")
+	if err != nil {
+		return nil
+	}
+	dir, err := os.MkdirTemp("", "sluice-setup-")
+	if err != nil {
+		return nil
+	}
+	defer os.RemoveAll(dir)
+	file := filepath.Join(dir, name)
+	if err := os.WriteFile(file, object.Data, 0o600); err != nil {
+		return nil
+	}
+	plan, err := repo.ReadBundles([]string{file}, o.Now())
+	if err != nil || plan.Release.Artifacts[contract.Any].ManifestSHA256 != signed {
+		return nil
+	}
+	setup, _, _ := o.SetupOf(ctx, plan.Release)
+	return setup
+}

@@ -1,0 +1,99 @@
+package status
+
+import (
+	"slices"
+
+	"sluice/internal/contract"
+)
+
+// Trusted returns which rows count for what is promoted: see deciding.
+func Trusted(rows []Row) func(Row) bool {
+	accepted := slices.ContainsFunc(rows, func(r Row) bool { return !r.New })
+	return func(r Row) bool { return !accepted || !r.New }
+}
+
+// Untaken reports whether boxes have given up what a pointer promotes, and none runs it.
+func Untaken(p contract.Pointer, rows []Row) bool {
+	failed, counts := false, Trusted(rows)
+	for _, r := range rows {
+		if !counts(r) || !r.Follows(p.Target()) {
+			continue
+		}
+		if r.Running == string(p.Payload.Current.Version) {
+			return false
+		}
+		// A stranger with the deployment file can report as many boxes as he likes.
+		failed = failed || !r.New && r.GaveUp()
+	}
+	return failed
+}
+
+// Back returns the release to which a rollback goes: the newest one before that a box has ever run. If no
+// box has run any of them, it is the one before; "" if there is none.
+func Back(p contract.Pointer, rows []Row) contract.Version {
+	for _, r := range p.Payload.History {
+		if !NeverRan(p, r.Version, rows) {
+			return r.Version
+		}
+	}
+	for _, r := range p.Payload.History {
+		return r.Version
+	}
+	return ""
+}
+
+// Undone returns the releases that the last rollbacks have left, if nothing was promoted since then.
+func Undone(p contract.PointerPayload) (left []contract.Version) {
+	for _, a := range p.Audit {
+		if a.Action != contract.ActionRollback {
+			break
+		}
+		left = append(left, contract.Version(a.From))
+	}
+	return left
+}
+
+// NeverRan reports whether no box has run an earlier release of a pointer, for all that boxes have recorded.
+func NeverRan(p contract.Pointer, v contract.Version, rows []Row) bool {
+	counts := Trusted(rows)
+	return slices.ContainsFunc(rows, func(r Row) bool { return r.Component == string(p.Component) && counts(r) }) &&
+		!slices.ContainsFunc(rows, func(r Row) bool { return r.mayHaveRun(p, v) && counts(r) })
+}
+
+// mayHaveRun reports whether a box runs an earlier release of a pointer, or may have run it. Only what it
+// has said since something else took the place of that release counts against that: whoever writes to the
+// store can put old heartbeats back, or hide them, and must not choose where a rollback goes.
+func (r Row) mayHaveRun(p contract.Pointer, v contract.Version) bool {
+	if r.Component != string(p.Component) {
+		return r.Component == "" && !r.New // it can't be read. Any name could be that of a stranger
+	}
+	return r.Running == string(v) || r.ReportedAt.Before(replaced(p, v).Time) || r.forgot(p, v) ||
+		slices.ContainsFunc(r.Endings, func(e contract.Ended) bool { return e.Version == v && EndedWell(e) })
+}
+
+// forgot reports whether a release was promoted before the oldest promote of which a box tells, so that the box may
+// have run it then.
+func (r Row) forgot(p contract.Pointer, v contract.Version) bool {
+	if len(r.Endings) <= contract.MaxBefore {
+		return false
+	}
+	for _, a := range slices.Backward(p.Payload.Audit) { // the oldest first
+		if a.To == string(v) {
+			return !a.At.After(r.Endings[len(r.Endings)-1].PromotedAt.Time)
+		}
+	}
+	return true
+}
+
+// replaced returns when an earlier release of a pointer was current last: no box has begun it since then. If the
+// pointer does not tell any more, it was before the oldest change that it tells of.
+func replaced(p contract.Pointer, v contract.Version) contract.Time {
+	at := p.PromotedAt
+	for _, a := range p.Payload.Audit {
+		if a.To == string(v) {
+			break
+		}
+		at = a.At
+	}
+	return at
+}

@@ -1,0 +1,154 @@
+package verb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"sluice/internal/contract"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/setups"
+	"sluice/internal/operator/status"
+	"sluice/internal/store"
+	"sluice/internal/token"
+)
+
+// Forget removes all that the store knows of a box, and lets no door accept it any more. A machine that takes its place
+// can be enrolled, with new keys. It also takes back the access of a user of the console who has that name.
+type Forget struct {
+	Label  contract.Label
+	Caller contract.Label // who asks through a console; "" on its own machine
+}
+
+// A ForgetPlan says who has the name.
+type ForgetPlan struct {
+	Label   contract.Label
+	Box     bool
+	Kind    contract.Channel // of the box
+	Secrets []string         // that it can read
+	User    *contract.Token  // nil if there is none
+	Granted []contract.Token // the users whom that one has let in
+
+	snapshot *repo.Snapshot
+}
+
+// Plan finds out who has the name.
+func (f Forget) Plan(ctx context.Context, s *repo.Snapshot) (*ForgetPlan, error) {
+	p := &ForgetPlan{Label: f.Label, snapshot: s}
+	var err error
+	if p.User, err = findUser(ctx, s.Home, f.Label); err != nil {
+		return nil, err
+	}
+	if p.User != nil {
+		users, err := Users(ctx, s.Home)
+		if err := cmp.Or(err, checkNotSelf(f.Caller, f.Label)); err != nil {
+			return nil, err
+		}
+		p.Granted = slices.DeleteFunc(users, func(u contract.Token) bool { return u.By != f.Label })
+	}
+	unknown := checkKnown(ctx, s, f.Label)
+	if unknown != nil && p.User == nil {
+		return nil, unknown
+	}
+	if p.Box = unknown == nil; !p.Box {
+		return p, nil
+	}
+	rows, err := s.Rows(ctx)
+	if p.Kind = status.KindOf(rows, f.Label); p.Kind != "" {
+		p.Secrets, err = setups.SecretsOf(ctx, s, p.Kind, f.Label)
+	}
+	if err != nil {
+		s.Notice(fmt.Sprintf("warning: can't tell which secrets it could read: %s", err))
+	}
+	return p, nil
+}
+
+// Commit forgets the user and the box. If it is interrupted, the request can be made again.
+func (p *ForgetPlan) Commit(ctx context.Context) error {
+	if p.User != nil {
+		users, err := p.snapshot.Home.ConsoleTokens()
+		if err == nil {
+			_, err = token.Revoke(ctx, users, p.Label)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !p.Box {
+		return nil
+	}
+	return forgetBox(ctx, p.snapshot, p.Label)
+}
+
+func forgetBox(ctx context.Context, s *repo.Snapshot, label contract.Label) error {
+	roster, err := s.Roster(ctx)
+	if err != nil {
+		return err
+	}
+	keys, _ := s.Reader().Keys(ctx, roster, label) // its enrolment may be damaged, or gone
+	// First: from now on its keys are not trusted.
+	if err := s.EditRoster(ctx, func(p *contract.BoxesPayload) error {
+		delete(p.Boxes, label)
+		p.Forgotten[keys.Digest()] = contract.At(s.Now())
+		return nil
+	}); err != nil {
+		return err
+	}
+	if err := token.Deny(ctx, s.Store, label, "", s.Now()); err != nil {
+		return err
+	}
+	if err := denyShared(ctx, s, label); err != nil {
+		return err
+	}
+	// Last: without the last two, a second run would find no such box.
+	return errors.Join(s.Store.Delete(ctx, contract.LogsKey(label)), s.Store.Delete(ctx, contract.StatusKey(label)),
+		s.Store.Delete(ctx, contract.EnrolmentKey(label)))
+}
+
+// denyShared does the same at the door of a shared bucket, whose tokens stand above those of the
+// fleets. Who operates a fleet may have no access to them.
+func denyShared(ctx context.Context, o *repo.Snapshot, label contract.Label) error {
+	above, fleet, shared := strings.Cut(o.Store.String(), "/"+contract.FleetsPrefix)
+	if !shared {
+		return nil
+	}
+	fleet, query, asked := strings.Cut(fleet, "?")
+	if asked {
+		above += "?" + query
+	}
+	whole, err := store.Open(above)
+	if err != nil {
+		return err
+	}
+	_, etag, err := token.Read(ctx, whole, "")
+	if err == nil && etag != "" { // otherwise no door serves the whole bucket
+		err = token.Deny(ctx, whole, label, strings.Trim(fleet, "/"), o.Now())
+	}
+	if errors.Is(err, store.ErrDenied) {
+		o.Notice(fmt.Sprintf("The token of %s may still work at a door: whoever runs it must run 'sluice token %[1]s -deny "+
+			"-fleet %s -store %s'", label, strings.Trim(fleet, "/"), above))
+		return nil
+	}
+	return err
+}
+
+// checkKnown returns an error if there is nothing in the store of a box, and nobody has accepted it.
+func checkKnown(ctx context.Context, o *repo.Snapshot, label contract.Label) error {
+	known, err := o.Roster(ctx)
+	if err != nil {
+		return err
+	}
+	if _, there := known.Payload.Boxes[label]; there || slices.Contains(known.Returned, label) {
+		return nil
+	}
+	for _, key := range []string{contract.EnrolmentKey(label), contract.StatusKey(label)} {
+		if _, err := o.Store.Get(ctx, key, contract.MaxReport, ""); !store.IsNotExist(err) {
+			return nil
+		}
+	}
+	rows, _ := o.Rows(ctx)
+	return status.UnknownBox(string(label), rows)
+}

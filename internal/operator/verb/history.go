@@ -1,0 +1,69 @@
+package verb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"sluice/internal/contract"
+	"sluice/internal/operator/heartbeats"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/status"
+	"sluice/internal/store"
+)
+
+// History returns what was promoted, the newest last: of one component or of all (""), on one channel or on
+// all (""). A pointer has the last contract.MaxAudit changes of its channel, and a box tells how its last
+// ten promotes ended. With an error it returns what could be read.
+func History(ctx context.Context, o *repo.Snapshot, c contract.Component,
+	ch contract.Channel) ([]status.Change, error) {
+	targets, err := o.KnownTargets(ctx)
+	if err != nil {
+		return nil, err
+	}
+	others := func(t contract.Target) bool { return c != "" && t.Component != c || ch != "" && t.Channel != ch }
+	if targets = slices.DeleteFunc(targets, others); len(targets) == 0 && c != "" {
+		return nil, o.NotPromoted(ctx, contract.Target{Component: c, Channel: ch})
+	}
+	out := []status.Change{}
+	all, errs := o.Heads(ctx, targets...)
+	var current []contract.Pointer
+	for _, shown := range all {
+		current = append(current, shown.Pointer)
+		for _, a := range shown.Payload.Audit {
+			out = append(out, status.Change{Component: shown.Component, Channel: shown.Channel, Action: a.Action, From: a.From,
+				To: a.To, By: a.Actor, At: a.At})
+		}
+	}
+	beats, err := o.TrustedHeartbeats(ctx)
+	slices.SortStableFunc(out, func(a, b status.Change) int {
+		return cmp.Or(a.At.Compare(b.At.Time), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Channel, b.Channel))
+	})
+	status.CountOutcomes(out, o.RowsOf(ctx, beats), current)
+	unread := func(b heartbeats.Heartbeat) bool { return errors.Is(b.Err, store.ErrTransient) }
+	if i := slices.IndexFunc(beats, unread); i >= 0 {
+		errs = append(errs, fmt.Errorf("not all boxes are counted: %w", beats[i].Err))
+	}
+	return out, errors.Join(append(errs, err)...)
+}
+
+// BoxHistory returns how the last promotes ended on a box, the newest last.
+func BoxHistory(ctx context.Context, o *repo.Snapshot, label contract.Label) ([]status.BoxChange, error) {
+	beat, err := o.Heartbeat(ctx, label)
+	if err != nil {
+		return nil, err
+	}
+	if store.IsNotExist(beat.Err) || errors.Is(beat.Err, heartbeats.ErrSilent) {
+		rows, _ := o.Rows(ctx)
+		return nil, status.UnknownBox(string(label), rows)
+	}
+	var rows []status.Row
+	for name, s := range beat.Components {
+		if s.Result != nil {
+			rows = append(rows, status.Row{Component: string(name), Endings: s.Result.Endings()})
+		}
+	}
+	return status.BoxHistory(rows), beat.Err
+}

@@ -1,0 +1,170 @@
+package verb
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"strings"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/operator/keyfile"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/userfile"
+	"sluice/internal/outcome"
+	"sluice/internal/store"
+)
+
+// Init begins a deployment, or brings the file up to date with which its boxes are enrolled.
+type Init struct {
+	Home  *profile.Home // nil: the deployment is new
+	Name  string        // that a new one gets on this machine; "": profile.DefaultName
+	Store store.Store
+
+	BoxStore     string // the store as boxes see it; "": as before, or the same
+	Fleet        string // "": as before
+	KeyFile      string // of the key that signs from day to day; "": a new one in the home
+	RecoveryFile string // "": in the home
+	Bootstrap    Bootstrap
+}
+
+// An InitPlan is an Init that can be carried out.
+type InitPlan struct {
+	Init
+	Deployment contract.Deployment // a new one has no keys yet
+}
+
+// An InitResult is a deployment in which boxes can be enrolled.
+type InitResult struct {
+	Home         *profile.Home
+	KeyFile      string
+	RecoveryFile string         // "" unless the key was made just now
+	Setup        contract.Setup // that boxes get
+	HasPipeline  bool           // the store has Sluice's own programs, which each box needs
+}
+
+// Plan makes the deployment file, and checks that nothing is in the way of a new deployment.
+func (i Init) Plan(ctx context.Context) (*InitPlan, error) {
+	i.Name = cmp.Or(i.Name, profile.DefaultName)
+	p := &InitPlan{Init: i}
+	if i.Home != nil {
+		p.Deployment = i.Home.Deployment
+	}
+	d := &p.Deployment
+	d.Schema = contract.One
+	d.Fleet = cmp.Or(i.Fleet, d.Fleet)
+	d.Store = cmp.Or(i.BoxStore, d.Store, i.Store.String())
+	d.Components = map[contract.Component]contract.Channel{layout.Box: DefaultChannel}
+	if _, err := store.Open(d.Store); err != nil {
+		return nil, fmt.Errorf("-box-store: %w", err)
+	}
+	if _, query, _ := strings.Cut(d.Store, "?"); strings.Contains(query, "@") { // everybody on a box can read it
+		return nil, outcome.Usage("the endpoint must not hold a user or a password: see 'The store' in the guide")
+	}
+	if i.Home != nil {
+		return p, nil
+	}
+	if _, err := profile.NewHomeOf(i.Name); err != nil {
+		return nil, err
+	}
+	return p, Unprepared(ctx, i.Store)
+}
+
+// Commit makes what is missing: keys, home, trust document, and the first promotes. If it is interrupted, the request
+// can be made again. With an error the result still names the keys that were made.
+func (p *InitPlan) Commit(ctx context.Context, progress Progress) (result InitResult, err error) {
+	if p.Home == nil {
+		result, err = p.create(ctx)
+	} else {
+		result = InitResult{Home: p.Home, KeyFile: p.KeyFile}
+		err = Renew(ctx, p.Store, p.Home, p.Deployment)
+	}
+	if err != nil {
+		return result, err
+	}
+	s, err := repo.Open(ctx, result.Home, p.Store)
+	if err != nil {
+		return result, err
+	}
+	first, err := p.Bootstrap.Plan(ctx, s)
+	result.Setup = first.Setup
+	result.HasPipeline = first.HasPipeline
+	defer first.Close() // a plan that has failed may have files, too
+	if err != nil || len(first.Steps) == 0 {
+		return result, err
+	}
+	key, err := keyfile.ReadPrivate(result.KeyFile) // only now: who only renews the file needs none
+	if err != nil {
+		return result, err
+	}
+	s.Keys = []ed25519.PrivateKey{key}
+	if _, err := first.Commit(ctx, progress); err != nil {
+		return result, err
+	}
+	// Whoever gets the deployment file from now on knows that there is a setup: nobody can remove it unnoticed.
+	return result, Renew(ctx, p.Store, result.Home, result.Home.Deployment)
+}
+
+// create makes the keys and the home of a new deployment.
+func (p *InitPlan) create(ctx context.Context) (InitResult, error) {
+	dir, err := profile.NewHomeOf(p.Name)
+	if err != nil {
+		return InitResult{}, err
+	}
+	unfinished := &profile.Home{Dir: dir}
+	release, err := unfinished.Lock(ctx) // two may begin it at once
+	if err != nil {
+		return InitResult{}, err
+	}
+	defer release()
+	if _, err := p.Plan(ctx); err != nil { // one of them has, meanwhile
+		return InitResult{}, err
+	}
+	if err := store.CheckConditions(ctx, p.Store); err != nil {
+		return InitResult{}, err
+	}
+	keyFile, key, err := signingKey(dir, p.KeyFile)
+	if err != nil {
+		return InitResult{}, err
+	}
+	recoveryFile := cmp.Or(p.RecoveryFile, unfinished.Recovery())
+	recovery, err := recoveryKey(recoveryFile, p.Store)
+	if err != nil {
+		return InitResult{}, err
+	}
+	home, err := CreateDeployment(ctx, p.Store, dir, p.Deployment, homeSettings(p.Store, keyFile), key, recovery,
+		time.Now())
+	if err != nil {
+		return InitResult{}, err
+	}
+	return InitResult{Home: home, KeyFile: keyFile, RecoveryFile: recoveryFile}, nil
+}
+
+// recoveryKey makes the recovery key, or takes the one that an interrupted run has made.
+func recoveryKey(file string, s store.Store) (ed25519.PublicKey, error) {
+	var key ed25519.PrivateKey
+	var err error
+	if userfile.Exists(file) {
+		key, err = keyfile.ReadPrivate(file)
+	} else {
+		key, err = keyfile.New(file, fmt.Sprintf(recoveryText, s, time.Now().Format(time.DateOnly)))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return key.Public().(ed25519.PublicKey), nil
+}
+
+// recoveryText stands above the recovery key, for whoever finds the print in ten years.
+const recoveryText = `Recovery key of the Sluice deployment in
+    %s
+made on %s. Print this page and keep it in a safe. Then delete the file.
+
+Whoever has this key can decide who signs the software of your boxes. You need
+it when the everyday key is lost or stolen. Type the lines below, from BEGIN to
+END, into a file, and follow "A key is lost" in the guide.
+
+`

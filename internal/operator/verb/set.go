@@ -1,0 +1,222 @@
+package verb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"sluice/internal/contract"
+	"sluice/internal/operator/forecast"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/setups"
+	"sluice/internal/operator/status"
+	"sluice/internal/outcome"
+)
+
+// Set changes what boxes run, and with which values. It promotes a release of component box.
+type Set struct {
+	Scope   SetupScope
+	Lines   []string // KEY=VALUE; an empty value takes a line away
+	Secret  *Secret
+	Again   bool // the secrets are encrypted anew
+	Rollout Rollout
+	Brief   bool // only the plan's warnings are shown: see forecast.Request
+}
+
+// A SetupScope says whose setup a request is about.
+type SetupScope struct {
+	Channel contract.Channel // of component box; "": that of Box, or else DefaultChannel
+	Box     contract.Label   // "": all boxes of the channel
+	New     bool             // nothing needs to be promoted there yet
+	Replace bool             // a setup that is gone or damaged is begun anew
+}
+
+// DefaultChannel is the channel of a request that names none.
+const DefaultChannel contract.Channel = "stable"
+
+// A Secret is a value that only its boxes and the operators can read.
+type Secret struct {
+	Name string // COMPONENT.NAME
+	// Read is called once all else is known to be in order, so that nobody types a secret in vain.
+	Read func() ([]byte, error)
+}
+
+// A Setup is what a channel of component box promotes.
+type Setup struct {
+	Head  repo.Head
+	Lines contract.Setup
+
+	secrets repo.Secrets
+}
+
+// Shown returns the lines that operators have set: all, or those that one box gets.
+func (s Setup) Shown(box contract.Label) contract.Setup {
+	lines := maps.Clone(s.Lines)
+	if common, there := lines[""]; there {
+		lines[""] = maps.Clone(common)
+		maps.DeleteFunc(lines[""], func(key, _ string) bool { return strings.Contains(key, "@") }) // see setups.AddFloors
+	}
+	if box != "" {
+		return contract.Setup{"": lines.For(box)}
+	}
+	return lines
+}
+
+// Read returns the setup that is promoted now.
+func (scope SetupScope) Read(ctx context.Context, s *repo.Snapshot) (Setup, error) {
+	if scope.Replace {
+		s = s.Replacing()
+	}
+	channel, err := scope.channel(ctx, s)
+	if err != nil {
+		return Setup{}, err
+	}
+	var setup Setup
+	if setup.Lines, setup.secrets, setup.Head, err = s.Setup(ctx, channel); err != nil {
+		return setup, err
+	}
+	if setup.Head.PromotedAt.IsZero() && !scope.New && !scope.Replace {
+		return setup, outcome.Usage("nothing is promoted on channel %s of component box. For a new kind of boxes, add -new. "+
+			"If there was something, somebody has removed it from %s: find out who, and use -replace", channel, s.Store)
+	}
+	return setup, nil
+}
+
+func (scope SetupScope) channel(ctx context.Context, s *repo.Snapshot) (contract.Channel, error) {
+	if scope.Box == "" {
+		return cmp.Or(scope.Channel, DefaultChannel), nil
+	}
+	rows, err := s.Rows(ctx)
+	if err != nil {
+		return "", err
+	}
+	follows := status.KindOf(rows, scope.Box)
+	switch {
+	case follows == "" && scope.Channel == "":
+		return "", outcome.Usage("%w. For a box that is yet to come, add -channel",
+			status.UnknownBox(string(scope.Box), rows))
+	case scope.Channel != "" && scope.Channel != follows:
+		s.Notice(fmt.Sprintf("warning: no box %q follows channel %s", scope.Box, scope.Channel))
+	}
+	return cmp.Or(scope.Channel, follows), nil
+}
+
+// Check returns what is wrong with the request, without looking at the store.
+func (set Set) Check() error { return set.Rollout.check() }
+
+// Plan makes the new setup, and finds out what its promote does. The caller closes the plan.
+func (set Set) Plan(ctx context.Context, s *repo.Snapshot) (*Plan, error) {
+	if err := set.Check(); err != nil {
+		return nil, err
+	}
+	if set.Scope.Replace {
+		s = s.Replacing()
+	}
+	before, err := set.Scope.Read(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	lines, fresh, err := set.lines()
+	if err != nil {
+		return nil, err
+	}
+	after, err := setups.Edit(before.Lines, set.Scope.Box, lines)
+	if err != nil {
+		return nil, err
+	}
+	warnOfDuplicates(s, lines)
+	p := &Plan{Rollout: set.Rollout, snapshot: s, parts: status.Rolls(before.Lines, after)}
+	changes := setups.Differences(before.Lines, after)
+	same := len(changes) == 0 && !before.Head.PromotedAt.IsZero()
+	if same && len(lines) > 0 {
+		p.repeats = true
+		p.parts = status.PartsOf(lines)
+	}
+	switch {
+	case set.Again && len(after.Secrets()) > 0:
+		changes = append(changes, "the secrets are encrypted again, for the boxes that are accepted now")
+	case set.Rollout.changesNothing(same):
+		p.skip(before.Head, Unchanged, "Nothing changes: this is promoted on channel %s already.", before.Head.Channel)
+		return p, nil
+	case same && set.Rollout.Urgent:
+		changes = append(changes, "the setup stays the same, but values that wait for a window take effect now")
+	}
+	if err := set.propose(ctx, p, before, after, fresh, changes); err != nil {
+		p.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// lines returns the lines of the request, with one that stands for its secret.
+func (set Set) lines() ([]string, repo.Secrets, error) {
+	if set.Secret == nil {
+		return set.Lines, nil, nil
+	}
+	text, err := set.Secret.Read()
+	if err != nil {
+		return nil, nil, err
+	}
+	id := contract.NewSecretID()
+	return append(slices.Clone(set.Lines), set.Secret.Name+"="+id.Value()), repo.Secrets{id: text}, nil
+}
+
+// warnOfDuplicates tells of keys that the lines give more than one value.
+func warnOfDuplicates(s *repo.Snapshot, lines []string) {
+	values := map[string]string{}
+	for _, line := range lines {
+		key, value, _ := strings.Cut(line, "=")
+		if earlier, there := values[key]; there && earlier != value {
+			s.Notice(fmt.Sprintf("warning: %s is given more than once, and the last one counts", key))
+		}
+		values[key] = value
+	}
+}
+
+// propose packs the new setup, and adds its step to the plan.
+func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contract.Setup, fresh repo.Secrets,
+	changes []string) error {
+	s, channel := p.snapshot, before.Head.Channel
+	err := errors.Join(setups.CheckValues(ctx, s, before.Lines, after), setups.AddFloors(ctx, s, before.Lines, after))
+	if err != nil {
+		return err
+	}
+	secrets, readers, err := setups.Encrypt(ctx, s, channel, after, before.secrets, fresh)
+	if err != nil {
+		return err
+	}
+	if p.scratch, err = os.MkdirTemp("", "sluice-set-"); err != nil {
+		return err
+	}
+	upload, err := setups.Pack(after, secrets, p.scratch, s.Now())
+	if err != nil {
+		return err
+	}
+	if err := p.useRows(s.Rows(ctx)); err != nil {
+		return err
+	}
+	rows := set.affected(p.rows)
+	step, err := p.propose(ctx, before.Head, rows, forecast.Request{Upload: upload, Setup: after, Brief: set.Brief})
+	if err != nil {
+		return err
+	}
+	step.Readers = readers
+	step.Changes = append(changes, "All of them then follow "+setups.Followed(after)+".")
+	step.Warnings = slices.Concat(setups.UnacceptedWarnings(channel, after, p.rows),
+		forecast.Retries(ctx, s, channel, before.Lines, after, p.rows), step.Warnings)
+	return p.checkGuard()
+}
+
+// affected returns the rows of the boxes on which the new setup does something. The others of its channel take it, too,
+// and find nothing new in it.
+func (set Set) affected(rows []status.Row) []status.Row {
+	if set.Scope.Box == "" || set.Again || set.Rollout.Urgent {
+		return rows
+	}
+	return slices.DeleteFunc(slices.Clone(rows), func(r status.Row) bool { return r.Label != string(set.Scope.Box) })
+}

@@ -1,0 +1,140 @@
+package verb
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/rotate"
+	"sluice/internal/operator/status"
+)
+
+// Status shows what boxes run, and which of them need a person.
+type Status struct {
+	Words   []string // that a row must have; see status.Find
+	Channel string   // "": all
+	Remote  bool     // the files of this machine are not the reader's
+}
+
+// A StatusResult is what there is to see.
+type StatusResult struct {
+	Rows     []status.Row
+	Streams  []status.Stream
+	PastDays int // how far the streams go back
+	Advice   []string
+	Expiries []string
+}
+
+// Read looks at the boxes.
+func (q Status) Read(ctx context.Context, s *repo.Snapshot) (StatusResult, error) {
+	all, err := s.Rows(ctx)
+	if err != nil {
+		return StatusResult{}, err
+	}
+	rows, err := status.Find(all, q.Words)
+	if err != nil {
+		return StatusResult{}, err
+	}
+	if q.Channel != "" {
+		rows = slices.DeleteFunc(slices.Clone(rows), func(r status.Row) bool { return r.Channel != q.Channel })
+	}
+	result := StatusResult{Rows: rows, Advice: Advice(s, all, q.Remote), Expiries: status.Expiries(rows, s.Trust, s.Now())}
+	result.Streams, result.PastDays = status.Streams(rows, s.Now())
+	if len(q.Words) == 0 && q.Channel == "" {
+		result.Streams = append(result.Streams, Unfollowed(ctx, s, result.Streams)...)
+	}
+	return result, nil
+}
+
+// Problem returns an error if a box needs a person, or a document has expired or expires soon.
+func (r StatusResult) Problem() error {
+	needy := 0
+	for _, row := range r.Rows {
+		if row.NeedsPerson() {
+			needy++
+		}
+	}
+	if needy+len(r.Expiries) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%d of %d rows need attention; %d documents have expired or expire soon", needy, len(r.Rows),
+		len(r.Expiries))
+}
+
+// Advice returns what the operator should do for the deployment itself, a line each. rows are
+// those of all its boxes. remote says that the files of this machine are not the reader's.
+func Advice(o *repo.Snapshot, rows []status.Row, remote bool) []string {
+	var out []string
+	fresh := map[string]bool{}
+	for _, r := range rows {
+		if r.New {
+			fresh[r.Label] = true
+		}
+		if r.ChangedKind() {
+			out = append(out, fmt.Sprintf("%s follows channel %s of component box, and was accepted on %s: it can't read the "+
+				"secrets there. If that is right, run 'sluice trust accept %[1]s'", r.Label, r.Channel,
+				cmp.Or(r.AcceptedKind, "none")))
+		}
+	}
+	if len(rows) == 0 {
+		file := "the deployment file"
+		if own := o.Home.File(); own != "" && !remote {
+			file = own
+		}
+		out = append(out, "No box has reported yet. On each box, run 'sluice enroll' with a copy of "+file)
+	}
+	if len(fresh) > 0 {
+		out = append(out, fmt.Sprintf("Boxes that nobody has accepted yet: %d. If you know them, run 'sluice trust accept'",
+			len(fresh)))
+	}
+	if warning := rotate.NoSpare(o.Trust.Document); warning != "" {
+		out = append(out, warning)
+	}
+	if _, err := os.Lstat(o.Home.Recovery()); o.Home.Dir != "" && err == nil && !remote {
+		out = append(out, fmt.Sprintf("The recovery key is still on this machine: print %q, and move it away",
+			o.Home.Recovery()))
+	}
+	return out
+}
+
+// Unfollowed returns what is promoted where no box follows it.
+func Unfollowed(ctx context.Context, o *repo.Snapshot, followed []status.Stream) (out []status.Stream) {
+	all, err := o.Targets(ctx)
+	if err != nil { // then whoever looks has heard of it already
+		return nil
+	}
+	all = slices.DeleteFunc(all, func(t contract.Target) bool {
+		return t.Component == layout.Box || slices.ContainsFunc(followed, func(s status.Stream) bool { return s.Target == t })
+	})
+	shown, errs := o.Heads(ctx, all...)
+	for i, p := range shown {
+		if errs[i] == nil && !p.PromotedAt.IsZero() {
+			out = append(out, status.Stream{Target: all[i], Release: p.Payload.Current.Version, Since: p.PromotedAt.Time})
+		}
+	}
+	return out
+}
+
+// Survey looks at all boxes.
+func Survey(ctx context.Context, o *repo.Snapshot) status.Survey {
+	s := status.Survey{Deployment: o.Trust.Document.Deployment, Store: o.Store.String(), At: o.Now()}
+	rows, err := o.Rows(ctx)
+	if s.Err = cmp.Or(err, ctx.Err()); s.Err != nil { // a look that is cut short has rows, which can't be read
+		return s
+	}
+	s.Trust = o.Trust
+	return s.WithRows(rows)
+}
+
+// FailedSurvey returns the survey of a deployment whose store could not even be opened.
+func FailedSurvey(h *profile.Home, store string, at time.Time, why error) (status.Survey, error) {
+	set, _, err := h.NewestTrust()
+	return status.Survey{Deployment: set.Document.Deployment, Store: store, At: at, Err: why}, err
+}

@@ -1,0 +1,166 @@
+package verb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/operator/profile"
+	"sluice/internal/outcome"
+	"sluice/internal/store"
+	"sluice/internal/token"
+)
+
+// Token gives a box access to a door, or a person or a build server access to the console; or it turns a box away.
+type Token struct {
+	Label       contract.Label
+	Fleet       contract.Label    // of the box, if the store has it below fleets/NAME
+	Deny, Allow bool              // the box's token and client certificates, and only the latter
+	Role        contract.Role     // "": it is for a box
+	Only        []contract.Target // what a build server may promote
+	Caller      contract.Label    // who asks through a console; "" on its own machine
+}
+
+// A TokenAction is what a Token does.
+type TokenAction string
+
+// The actions.
+const (
+	TokenForBox  TokenAction = "box-token"
+	TokenForUser TokenAction = "user-token"
+	DenyBox      TokenAction = "deny"
+	AllowBox     TokenAction = "allow"
+)
+
+// A TokenPlan is a Token that can be carried out.
+type TokenPlan struct {
+	Token
+	Action TokenAction
+
+	store store.Store // that has the hashes
+}
+
+// A TokenResult has the token that was made, if one was. It is stored nowhere.
+type TokenResult struct {
+	Secret string
+	Until  contract.Time // zero: it does not end
+}
+
+// userTokenLife is how long the token of a person or a build server is valid.
+const userTokenLife = 30 * 24 * time.Hour
+
+// Check returns what is wrong with the request, without looking at the store.
+func (t Token) Check() error {
+	switch {
+	case t.Deny && t.Allow:
+		return outcome.Usage("give either -deny or -allow")
+	case t.Role != "" && (t.Deny || t.Allow):
+		return outcome.Guide("-role makes a token, and -deny and -allow are for boxes. To take a person's access away: "+
+			"sluice forget %s", t.Label)
+	case len(t.Only) > 0 && t.Role != contract.RoleBuild:
+		return outcome.Usage("-only is for a build server: add -role build")
+	}
+	return nil
+}
+
+// PlanForUser plans a request that has a role.
+func (t Token) PlanForUser(h *profile.Home) (*TokenPlan, error) {
+	if err := cmp.Or(t.Check(), checkNotSelf(t.Caller, t.Label)); err != nil {
+		return nil, err
+	}
+	users, err := h.ConsoleTokens()
+	return &TokenPlan{Token: t, Action: TokenForUser, store: users}, err
+}
+
+// PlanForBox plans a request without a role. The tokens of boxes are not signed, so h may be nil.
+func (t Token) PlanForBox(ctx context.Context, h *profile.Home, s store.Store) (*TokenPlan, error) {
+	if err := t.Check(); err != nil {
+		return nil, err
+	}
+	p := &TokenPlan{Token: t, Action: TokenForBox, store: s}
+	switch {
+	case t.Allow:
+		p.Action = AllowBox
+	case t.Deny:
+		p.Action = DenyBox
+		return p, t.checkNoUser(ctx, h, s)
+	}
+	return p, nil
+}
+
+// checkNoUser returns an error if the label is only that of a user of the console, whom -deny would leave alone.
+func (t Token) checkNoUser(ctx context.Context, h *profile.Home, s store.Store) error {
+	if h == nil {
+		return nil
+	}
+	user, err := findUser(ctx, h, t.Label)
+	if err != nil || user == nil {
+		return err
+	}
+	boxes, _, err := token.Read(ctx, s, "")
+	for _, box := range boxes.Tokens {
+		if box.Label == t.Label {
+			return nil
+		}
+	}
+	return cmp.Or(err, outcome.Guide("%s is %s at the console, and -deny is for boxes. To take that away: "+
+		"sluice forget %[1]s", t.Label, user.Role))
+}
+
+// Commit carries the plan out.
+func (p *TokenPlan) Commit(ctx context.Context, now time.Time) (result TokenResult, err error) {
+	switch p.Action {
+	case TokenForUser:
+		result.Until = contract.At(now.Add(userTokenLife))
+		result.Secret, err = token.MakeFor(ctx, p.store, contract.Token{Label: p.Label, Role: p.Role, Only: p.Only,
+			By: p.Caller, At: contract.At(now), Until: result.Until})
+	case TokenForBox:
+		result.Secret, err = token.Make(ctx, p.store, p.Label, string(p.Fleet), now)
+	case DenyBox:
+		err = token.Deny(ctx, p.store, p.Label, string(p.Fleet), now)
+	case AllowBox:
+		var wasDenied bool
+		if wasDenied, err = token.Allow(ctx, p.store, p.Label, string(p.Fleet)); err == nil && !wasDenied {
+			err = fmt.Errorf("the client certificates of box %s are accepted already", p.Label)
+		}
+	}
+	return result, err
+}
+
+// Users returns the tokens of the people and build servers that may use the console, by name.
+func Users(ctx context.Context, h *profile.Home) ([]contract.Token, error) {
+	users, err := h.ConsoleTokens()
+	if err != nil {
+		return nil, err
+	}
+	tokens, _, err := token.Read(ctx, users, "")
+	return slices.SortedFunc(maps.Values(tokens.Tokens), func(a, b contract.Token) int {
+		return cmp.Compare(a.Label, b.Label)
+	}), err
+}
+
+// findUser returns the token of a user of the console; nil if there is none.
+func findUser(ctx context.Context, h *profile.Home, label contract.Label) (*contract.Token, error) {
+	if h.Dir == "" { // a deployment file lets nobody in
+		return nil, nil
+	}
+	all, err := Users(ctx, h)
+	if i := slices.IndexFunc(all, func(t contract.Token) bool { return t.Label == label }); i >= 0 {
+		return &all[i], nil
+	}
+	return nil, err
+}
+
+// checkNotSelf returns an error if the caller at a console would be locked out.
+func checkNotSelf(caller, label contract.Label) error {
+	if caller != label {
+		return nil
+	}
+	return errors.New("your own token would end at once, and you could not go on: another owner must do this, or you on " +
+		"the console's machine")
+}

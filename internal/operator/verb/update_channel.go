@@ -1,0 +1,139 @@
+package verb
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/layout"
+	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
+	"sluice/internal/operator/userfile"
+	"sluice/internal/outcome"
+	"sluice/internal/trust"
+)
+
+// OtherChannel is what another channel has now. Its bundles are in the store already.
+type OtherChannel struct {
+	Channel contract.Channel
+	// With MinAge a timer can run the update. Then this machine must have found the release on the other channel for that
+	// long, and no operator may have gone back from it.
+	MinAge *time.Duration
+}
+
+func (from OtherChannel) uploads(ctx context.Context, u Update, p *Plan, _ Progress) ([]repo.Upload, error) {
+	s := p.snapshot
+	source, err := from.head(ctx, s, u)
+	if err != nil {
+		return nil, err
+	}
+	head, err := s.Head(ctx, contract.Target{Component: u.Component, Channel: u.Channel})
+	if err != nil {
+		return nil, err
+	}
+	release := source.Payload.Current
+	if u.Rollout.changesNothing(repo.ReleaseDigest(head.Payload.Current) == repo.ReleaseDigest(release)) {
+		p.skip(head, Unchanged, "%s is %s on %s already, as on %s.", u.Component, release.Version, u.Channel, from.Channel)
+		return nil, nil
+	}
+	if from.MinAge != nil {
+		if err := skipUnlessProven(ctx, p, source, head, *from.MinAge); err != nil || len(p.Skips) > 0 {
+			return nil, err
+		}
+	}
+	upload := repo.Upload{Component: u.Component, Release: release}
+	for platform, artifact := range release.Artifacts {
+		m, err := s.Manifest(ctx, contract.Release{Artifacts: map[contract.Platform]contract.Artifact{platform: artifact}})
+		if err != nil {
+			return nil, fmt.Errorf("%s %s for %s: %w", u.Component, release.Version, platform, err)
+		}
+		upload.ManifestVersion = upload.ManifestVersion.Max(m.Schema)
+		upload.Declares = m
+	}
+	return []repo.Upload{upload}, nil
+}
+
+// head returns the pointer of the other channel.
+func (from OtherChannel) head(ctx context.Context, s *repo.Snapshot, u Update) (repo.Head, error) {
+	if u.Component == layout.Box {
+		return repo.Head{}, outcome.Guide("-from is for releases: to change what boxes run, use 'sluice set'")
+	}
+	if from.Channel == u.Channel {
+		return repo.Head{}, outcome.Usage("-from %s: the release would go to that channel, too. Give another one with "+
+			"-channel", from.Channel)
+	}
+	target := contract.Target{Component: u.Component, Channel: from.Channel}
+	head, err := s.Head(ctx, target)
+	switch {
+	case err != nil:
+		return head, err
+	case head.PromotedAt.IsZero():
+		return head, s.NotPromoted(ctx, target)
+	}
+	// Whoever writes to the store may show what was withdrawn.
+	return head, trust.Expired(target, head.Payload.ExpiresAt, contract.At(s.Now()))
+}
+
+// skipUnlessProven skips a release that may not go from source to head unattended.
+func skipUnlessProven(ctx context.Context, p *Plan, source, head repo.Head, minAge time.Duration) error {
+	s, version := p.snapshot, source.Payload.Current.Version
+	if s.Delegated(source) { // a thief with that key could choose the times, too
+		return outcome.Config("%s %s was promoted with a key that is only for channel %s, so it can't decide what %s "+
+			"gets: promote it without -min-age", source.Component, version, source.Channel, head.Channel)
+	}
+	first, err := since(ctx, s, source)
+	if err != nil {
+		return err
+	}
+	if due := first.Add(minAge); due.After(s.Now()) {
+		p.skip(head, TooYoung, "%s is %s on %s only since %s, as far as this machine knows: it can be promoted to %s from "+
+			"%s on.", source.Component, version, source.Channel, first.Format(time.RFC3339), head.Channel,
+			due.Format(time.RFC3339))
+	} else if head.WentBack(version) {
+		p.skip(head, RolledBack, "%s was rolled back from %s on %s: to promote it again, leave out -min-age.",
+			source.Component, version, head.Channel)
+	}
+	return nil
+}
+
+// CurrentFile has since when this machine has found the current releases on their channels.
+const CurrentFile = "current.json"
+
+// since returns when the current release came to the channel. Promoting it again changes nothing. It is never before
+// this machine first found it there: the signed times may be those of a thief, which somebody has signed since then.
+func since(ctx context.Context, o *repo.Snapshot, s repo.Head) (contract.Time, error) {
+	if o.Home.Dir == "" {
+		return contract.Time{}, outcome.Config("-min-age counts from when this machine first saw the release, and it " +
+			"remembers nothing: run 'sluice join' first")
+	}
+	at := s.PromotedAt
+	for _, a := range s.Payload.Audit {
+		if a.To != string(s.Payload.Current.Version) {
+			break
+		}
+		at = a.At
+	}
+	release, err := o.Home.Lock(ctx)
+	if err != nil {
+		return at, err
+	}
+	defer release()
+	last, err := o.Home.Ages(CurrentFile)
+	if err != nil {
+		return at, err
+	}
+	here := s.Target().String() + "/"
+	current, releases := here+string(repo.ReleaseDigest(s.Payload.Current)), []string{}
+	for name := range last.Since { // one for each target
+		if !strings.HasPrefix(name, here) {
+			releases = append(releases, name)
+		}
+	}
+	next := profile.Aged(last, append(releases, current), contract.At(o.Now()))
+	if found := next.Since[current]; found.After(at.Time) {
+		at = found
+	}
+	return at, userfile.Disk.WriteFile(o.Home.Path(CurrentFile), next.Encode(), 0o600)
+}
