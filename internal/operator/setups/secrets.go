@@ -22,6 +22,8 @@ import (
 // the line is for, and for the operators. had are those of the release before, and fresh has new ones
 // in clear. readers are the boxes that can read a fresh one, or without fresh ones any of them: a person
 // must be able to see a box there that he does not know.
+//
+// A secret that the operator's keys can't read stays as it is, so that its boxes keep it: see Unreadable.
 func Encrypt(ctx context.Context, o *repo.Snapshot, ch contract.Channel, s contract.Setup, had, fresh repo.Secrets) (
 	out repo.Secrets, readers []contract.Label, _ error) {
 	ids := s.Secrets()
@@ -32,6 +34,9 @@ func Encrypt(ctx context.Context, o *repo.Snapshot, ch contract.Channel, s contr
 	operators, err := seal.For(o.Trust, target)
 	if err != nil {
 		return nil, nil, err
+	}
+	if len(o.Keys) == 0 { // or every secret would pass for one of an earlier key
+		return nil, nil, outcome.Config("secrets can't be encrypted without your key: give it with -key")
 	}
 	own, err := seal.Keys(o.Keys...)
 	if err != nil {
@@ -50,19 +55,20 @@ func Encrypt(ctx context.Context, o *repo.Snapshot, ch contract.Channel, s contr
 		}
 		if !there {
 			if text, err = secret.Open(had[id], own...); err != nil {
-				return nil, nil, outcome.Config("your key can't read the secrets that are promoted already: let the operator who "+
-					"has set them run 'sluice set -again -channel %s': %w", ch, err)
+				out[id] = had[id]
 			}
 		}
-		all := slices.AppendSeq(slices.Clone(operators), maps.Values(boxes[id]))
-		if out[id], err = secret.Share(text, all...); err != nil {
-			return nil, nil, err
+		if out[id] == nil {
+			all := slices.AppendSeq(slices.Clone(operators), maps.Values(boxes[id]))
+			if out[id], err = secret.Share(text, all...); err != nil {
+				return nil, nil, err
+			}
+			if there || len(fresh) == 0 {
+				readers = slices.AppendSeq(readers, maps.Keys(boxes[id]))
+			}
 		}
 		if size += len(out[id]); len(out[id]) > contract.MaxSealed || size > contract.MaxSetupRelease-contract.MaxSetup {
 			return nil, nil, outcome.Usage("too many boxes may read too many secrets: give each kind of boxes its own")
-		}
-		if there || len(fresh) == 0 {
-			readers = slices.AppendSeq(readers, maps.Keys(boxes[id]))
 		}
 	}
 	slices.Sort(readers)

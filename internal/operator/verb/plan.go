@@ -12,6 +12,7 @@ import (
 
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
+	"sluice/internal/operator/setups"
 	"sluice/internal/operator/status"
 )
 
@@ -20,6 +21,8 @@ type Plan struct {
 	Rollout Rollout
 	Steps   []Step
 	Skips   []Skip
+	// Unreadable are the secrets of a new setup that stay encrypted as they were, and are yet to be given again.
+	Unreadable []setups.SecretLine
 
 	snapshot *repo.Snapshot
 	rows     []status.Row // of all boxes, as far as they could be read

@@ -137,7 +137,12 @@ func (set Set) Plan(ctx context.Context, s *repo.Snapshot) (*Plan, error) {
 		p.repeats = true
 		p.parts = status.PartsOf(lines)
 	}
+	if p.Unreadable, err = setups.Unreadable(s, before.Head.Channel, after, before.secrets); err != nil {
+		return nil, err
+	}
 	switch {
+	case set.Again && len(p.Unreadable) > 0: // it would seem to have worked, and new boxes would still lack them
+		return nil, &outcome.ConfigError{Err: &setups.UnreadableError{Secrets: p.Unreadable}}
 	case set.Again && len(after.Secrets()) > 0:
 		changes = append(changes, "the secrets are encrypted again, for the boxes that are accepted now")
 	case set.Rollout.changesNothing(same):
@@ -207,7 +212,8 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 	}
 	step.Readers = readers
 	step.Changes = append(changes, "All of them then follow "+setups.Followed(after)+".")
-	step.Warnings = slices.Concat(setups.UnacceptedWarnings(channel, after, p.rows),
+	step.Warnings = slices.Concat(setups.UnreadableWarnings(p.Unreadable),
+		setups.UnacceptedWarnings(channel, after, p.rows),
 		forecast.Retries(ctx, s, channel, before.Lines, after, p.rows), step.Warnings)
 	return p.checkGuard()
 }
