@@ -56,6 +56,7 @@ func doorToken() *ffcli.Command {
 		if err == nil && !found {
 			err = fmt.Errorf("box %s has no token", label)
 		}
+		verb.KeepTokens(ctx, home, s)
 		return err
 	}
 	return &ffcli.Command{Name: "token", ShortHelp: "make the token of a box, as 'sluice token' does",

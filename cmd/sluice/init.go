@@ -29,6 +29,7 @@ type initFlags struct {
 	request    verb.Init
 	copyTo     string // the file for a copy of the deployment file
 	components string
+	restore    bool
 }
 
 func initialize() *ffcli.Command {
@@ -42,6 +43,7 @@ func initialize() *ffcli.Command {
 		"`URL` of the store as boxes see it, if it is different, such as https://door.example.com")
 	f.set.StringVar(&f.components, "components", "",
 		"what boxes follow: `component=channel,…`. Later, 'sluice set' changes it")
+	f.restoreFlag()
 	f.planFlag(f.set)
 	f.jsonFlag(f.set)
 	return &ffcli.Command{Name: "init", ShortHelp: "begin a deployment: its keys, and the file that boxes need",
@@ -54,6 +56,9 @@ func initialize() *ffcli.Command {
 }
 
 func (f *initFlags) run(ctx context.Context) error {
+	if f.restore {
+		return f.runRestore(ctx)
+	}
 	f.formerInit(&f.request.KeyFile, &f.copyTo)
 	// First, so that no deployment is begun that could not be finished.
 	if err := cmp.Or(keyfile.OutsideSource(f.copyTo), nameable(f.copyTo)); f.copyTo != "" && err != nil {

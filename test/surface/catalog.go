@@ -48,6 +48,7 @@ var outputs = map[string]string{
 	"bundle -json":        ".file .tar_size",
 	"delta -json":         ".schema .old_sha256",
 	"forget -json":        ".schema .granted",
+	"init -restore -json": ".schema .missing_bundles",
 	"init -json":          ".schema .can_enroll",
 	"init -plan":          ".schema .box_store",
 	"join -json":          ".schema .trusted",

@@ -101,6 +101,7 @@ func (o Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 			beats = append(beats, a.beat)
 		}
 	}
+	o.keepNewBoxes(h.before, all)
 	o.Cache.keep(ctx, under, all, fresh)
 	for label, box := range listed.Payload.Boxes {
 		if !there[label] {
@@ -108,6 +109,24 @@ func (o Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 		}
 	}
 	return beats, nil
+}
+
+// keepNewBoxes copies the keys of the boxes that nobody has accepted to the home, for a restore, if there are others
+// than at the last look.
+func (o Reader) keepNewBoxes(before, now cacheContent) {
+	keys, changed := map[contract.Label]contract.BoxKeys{}, false
+	for label, box := range now.Boxes {
+		if box.Keys.ETag != "" {
+			keys[label] = box.Keys.What
+			changed = changed || box.Keys.ETag != before.Boxes[label].Keys.ETag
+		}
+	}
+	if !changed {
+		return
+	}
+	if err := o.Cache.Home.KeepNewBoxes(o.Trust.Document, keys); err != nil {
+		o.Notice(fmt.Sprintf("warning: this machine can't remember the keys of new boxes: %s", err))
+	}
 }
 
 // readAll reads heartbeats while the store still lists more of them.

@@ -29,6 +29,7 @@ import (
 //	seen/<c>/<ch>/<p>  what each of its versions on a channel is made of, for a platform
 //	boxes.json         the newest list of accepted boxes
 //	forgotten.json     the keys of boxes that were ever forgotten
+//	copies/            what else it takes to write the store anew: see copies.go
 //	looks              what boxes said at the last look: a cache
 type Home struct {
 	Dir        string // "" if only the deployment file is there, and nothing is remembered

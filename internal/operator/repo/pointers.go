@@ -102,6 +102,9 @@ func (o *Snapshot) read(ctx context.Context, targets ...contract.Target) []readP
 		if p.err == nil {
 			p.err = o.checkFresh(ctx, t, p.pointer)
 		}
+		if p.err == nil && !p.pointer.PromotedAt.IsZero() && o.Home.Dir != "" {
+			o.warnOfCopy(o.keepPointer(ctx, p.pointer, p.object.Data))
+		}
 		o.pointers[t] = *p
 	}
 	return all

@@ -108,7 +108,8 @@ func foreign(s store.Store, n int, err error) error {
 
 // ErrNoDeployment says that a store has no trust document: nobody has run `sluice init` on
 // it, or it is not the store but, say, the folder that it is mounted on.
-var ErrNoDeployment = errors.New("holds no deployment: check that this is the right store, and that it is mounted")
+var ErrNoDeployment = errors.New("holds no deployment: check that this is the right store, and that it is mounted. " +
+	"If its content is lost, 'sluice init -restore' writes it anew")
 
 // gap returns an error if a trust document is missing before the store's last one. keys are those of all.
 func gap(ctx context.Context, h *profile.Home, s store.Store, set trust.Set, keys []string) error {

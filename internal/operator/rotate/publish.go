@@ -279,6 +279,11 @@ func (p *Publication) Publish(ctx context.Context) error {
 	for _, r := range p.Anew { // if one fails, the others are still signed
 		errs = append(errs, p.resign(ctx, r))
 	}
+	var signed []contract.Target
+	for _, r := range p.Anew {
+		signed = append(signed, r.Pointer.Target())
+	}
+	p.Under(p.Set).Heads(ctx, signed...) // renews the home's copies, whose signatures are not trusted any more
 	if p.boxes != nil {
 		_, err := store.PutBytes(ctx, p.Store, contract.BoxesKey, p.boxes, store.Condition{IfMatch: p.etag,
 			IfNone: p.etag == ""})

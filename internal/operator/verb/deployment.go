@@ -129,6 +129,9 @@ func Renew(ctx context.Context, s store.Store, h *profile.Home, d contract.Deplo
 	if d.Floors, err = o.Floors(ctx, contract.At(time.Now())); err != nil {
 		return err
 	}
+	// The verbs that need the boxes say why they can't be read. Here they are read for the home's copies.
+	_, _ = o.TrustedHeartbeats(ctx)
+	o.KeepCopies(ctx)
 	return h.Save(d)
 }
 

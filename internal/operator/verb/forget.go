@@ -100,6 +100,7 @@ func forgetBox(ctx context.Context, s *repo.Snapshot, label contract.Label) erro
 	if err := token.Deny(ctx, s.Store, label, "", s.Now()); err != nil {
 		return err
 	}
+	s.KeepCopies(ctx)
 	if err := denyShared(ctx, s, label); err != nil {
 		return err
 	}

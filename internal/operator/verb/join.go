@@ -66,6 +66,7 @@ func (j Join) Commit(ctx context.Context, s store.Store) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, err
 	}
+	snapshot.KeepCopies(ctx)
 	return JoinResult{KeyFile: keyFile, KeyID: trust.KeyID(key.Public().(ed25519.PublicKey)),
 		Trust: snapshot.Trust.Document}, nil
 }

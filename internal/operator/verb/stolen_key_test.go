@@ -76,11 +76,15 @@ func (site *mishapSite) snapshot() *repo.Snapshot {
 
 func (site *mishapSite) pack(version string) string {
 	site.Helper()
+	return site.packManifest(fmt.Sprintf(`{"schema":"1.0","component":"hello","version":%q,"platform":"any",`+
+		`"values":{"A":{"secret":true},"B":{"secret":true}}}`, version))
+}
+
+func (site *mishapSite) packManifest(text string) string {
+	site.Helper()
 	tree := site.TempDir()
-	text := fmt.Appendf(nil, `{"schema":"1.0","component":"hello","version":%q,"platform":"any",`+
-		`"values":{"A":{"secret":true},"B":{"secret":true}}}`, version)
-	site.check(os.WriteFile(filepath.Join(tree, contract.ManifestName), text, 0o644))
-	site.check(os.WriteFile(filepath.Join(tree, "greeting"), []byte(version), 0o644))
+	site.check(os.WriteFile(filepath.Join(tree, contract.ManifestName), []byte(text), 0o644))
+	site.check(os.WriteFile(filepath.Join(tree, "greeting"), []byte("hello"), 0o644))
 	manifest, err := bundle.Read(tree)
 	site.check(err)
 	var packed bytes.Buffer

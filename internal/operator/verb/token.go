@@ -11,6 +11,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/profile"
+	"sluice/internal/operator/repo"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/token"
@@ -42,7 +43,8 @@ type TokenPlan struct {
 	Token
 	Action TokenAction
 
-	store store.Store // that has the hashes
+	store store.Store   // that has the hashes
+	home  *profile.Home // that keeps a copy of those of boxes; may be nil
 }
 
 // A TokenResult has the token that was made, if one was. It is stored nowhere.
@@ -82,7 +84,7 @@ func (t Token) PlanForBox(ctx context.Context, h *profile.Home, s store.Store) (
 	if err := t.Check(); err != nil {
 		return nil, err
 	}
-	p := &TokenPlan{Token: t, Action: TokenForBox, store: s}
+	p := &TokenPlan{Token: t, Action: TokenForBox, store: s, home: h}
 	switch {
 	case t.Allow:
 		p.Action = AllowBox
@@ -129,7 +131,21 @@ func (p *TokenPlan) Commit(ctx context.Context, now time.Time) (result TokenResu
 			err = fmt.Errorf("the client certificates of box %s are accepted already", p.Label)
 		}
 	}
+	if err == nil {
+		KeepTokens(ctx, p.home, p.store)
+	}
 	return result, err
+}
+
+// KeepTokens copies the tokens of boxes to a home, which may be nil, for a restore. It does not if the store is not
+// that of the home's deployment, or is lost: the copy may be all that is left.
+func KeepTokens(ctx context.Context, h *profile.Home, s store.Store) {
+	if h == nil || h.Dir == "" {
+		return
+	}
+	if snapshot, err := repo.Open(ctx, h, s); err == nil {
+		snapshot.KeepCopies(ctx)
+	}
 }
 
 // Users returns the tokens of the people and build servers that may use the console, by name.
