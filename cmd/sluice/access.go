@@ -23,8 +23,8 @@ import (
 	"sluice/internal/store"
 )
 
-// An access has the flags with which a verb gets at a deployment. Nothing changes them once they are parsed: the same
-// verb may run for the next deployment.
+// An access has the flags with which a verb gets at a deployment. A verb does not change them: with `-deployment all`
+// it runs again for the next one.
 type access struct {
 	set               *flag.FlagSet
 	deployment, store string
@@ -143,7 +143,7 @@ func firstSnapshot(ctx context.Context, r *repo.Repo) (*repo.Snapshot, error) {
 
 func privateKeys(files list) ([]ed25519.PrivateKey, error) {
 	if len(files) == 0 {
-		files = list{""} // PrivateKey says that none is given
+		files = list{""} // ReadPrivate says that none is given
 	}
 	var keys []ed25519.PrivateKey
 	for _, file := range files {

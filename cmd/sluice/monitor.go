@@ -43,7 +43,7 @@ func newMonitorFlags(set *flag.FlagSet) *monitorFlags {
 	set.StringVar(&m.hook, "notify", "", "POST what somebody has to know to this `URL`, as JSON; keep a secret one in "+
 		"SLUICE_NOTIFY")
 	set.StringVar(&m.command, "exec", "", "run this shell `command` for it, with the JSON on its standard input")
-	// Not -fleet-metrics: whoever has exported SLUICE_METRICS for `sluice box` must still get a table here.
+	// Not -metrics: whoever has exported SLUICE_METRICS for `sluice box` must still get a table here.
 	set.StringVar(&m.metrics, "fleet-metrics", "",
 		"write metrics to this `file`, for the textfile collector of node_exporter")
 	return m

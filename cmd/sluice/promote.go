@@ -115,6 +115,9 @@ func (f *promoteFlags) carryOut(ctx context.Context, plan *verb.Plan, question f
 		}
 	}
 	result, err := plan.Commit(ctx, terminalProgress{})
+	if err != nil && len(result.Promoted) == 0 {
+		return err
+	}
 	for _, head := range result.Promoted {
 		err = errors.Join(err, f.showPromoted(head.Pointer))
 	}
@@ -160,9 +163,9 @@ func (f *promoteFlags) showPlan(plan *verb.Plan) error {
 	page := screen.On(os.Stdout)
 	for _, p := range plan.Proposals() {
 		slots := p.Schedule(at.Time)
-		if f.json {
-			if err := f.result(map[string]any{"schema": contract.One, "component": p.Component, "channel": p.Channel,
-				"version": p.To, "promoted_at": at, "boxes": slots, "effects": p.Effects}); err != nil {
+		if f.json || f.waitJSON {
+			if err := (output{json: true}).result(map[string]any{"schema": contract.One, "component": p.Component,
+				"channel": p.Channel, "version": p.To, "promoted_at": at, "boxes": slots, "effects": p.Effects}); err != nil {
 				return err
 			}
 			continue

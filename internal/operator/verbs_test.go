@@ -191,6 +191,33 @@ func TestSameContent(t *testing.T) {
 	}
 }
 
+// A timer repeats its command. Each promote would push another out of the history, and be what a rollback undoes.
+func TestRepeatedRollout(t *testing.T) {
+	p, life, longer := newPlanner(t, "shop=stable"), 10*time.Hour, 20*time.Hour
+	p.promote(p.shop("1", "", nil), "canary")
+	canary, first := verb.OtherChannel{Channel: "canary"}, verb.Rollout{Urgent: true, Life: &life}
+	plan, err := p.update(canary, first)
+	commit(t, plan, err)
+	promoted := p.Now()
+	for name, c := range map[string]struct {
+		after   time.Duration
+		rollout verb.Rollout
+		steps   int
+	}{
+		"the same":               {4 * time.Hour, first, 0},
+		"half of its life later": {6 * time.Hour, first, 1},
+		"another lifetime":       {0, verb.Rollout{Life: &longer}, 1},
+		"never expires":          {0, verb.Rollout{Life: new(time.Duration)}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p.Now = func() time.Time { return promoted.Add(c.after) }
+			if plan, err := p.update(canary, c.rollout); err != nil || len(plan.Steps) != c.steps {
+				t.Errorf("%+v, %v", plan, err)
+			}
+		})
+	}
+}
+
 // Nobody is asked to agree to what Commit would refuse.
 func TestPlanRefusesOtherBytes(t *testing.T) {
 	p := newPlanner(t, "shop=stable")
@@ -230,6 +257,33 @@ func TestSetForOneBox(t *testing.T) {
 		if got := setup.Lines.For(label)["shop.PORT"]; got != want {
 			t.Errorf("%s gets %q, want %q", label, got, want)
 		}
+	}
+}
+
+// A person may take long to type a secret, and a box may be forgotten meanwhile.
+func TestForgottenWhileASecretIsTyped(t *testing.T) {
+	p := newPlanner(t, "shop=stable")
+	p.promote(p.shop("1", `, "values": {"PASSWORD": {"secret": true}}`, nil), "stable")
+	p.runs("b", statuses{"shop": {Running: "1"}})
+	p.accept()
+	readers := func(meanwhile func()) []contract.Label {
+		read := func() ([]byte, error) { meanwhile(); return []byte("sesame"), nil }
+		request := verb.Set{Scope: verb.SetupScope{Box: "b"}, Secret: &verb.Secret{Name: "shop.PASSWORD", Read: read}}
+		plan, err := request.Plan(t.Context(), later(p.Snapshot))
+		p.must(err)
+		defer plan.Close()
+		return plan.Steps[0].Readers
+	}
+	if got := readers(func() {}); len(got) != 1 {
+		t.Fatalf("the readers are %q", got)
+	}
+	got := readers(func() {
+		plan, err := verb.Forget{Label: "b"}.Plan(t.Context(), later(p.Snapshot))
+		p.must(err)
+		p.must(plan.Commit(t.Context()))
+	})
+	if len(got) != 0 {
+		t.Errorf("%q can read it", got)
 	}
 }
 

@@ -302,7 +302,7 @@ func TestWrongReleases(t *testing.T) {
 		t.Errorf("runs %s", w.running())
 	}
 	for line, status := range map[string]int{"-version ../x": 1, "-version 1 -file x": 2,
-		"-releases ftp://example.com/": 78, "-vendor-key nowhere": 78, "-halt-after -1": 2, "-timeout 0s": 2,
+		"-releases ftp://example.com/": 78, "-vendor-key nowhere": 78, "-halt-after -1": 2, "-wait -timeout 0s": 2,
 		"-at yesterday": 2, "-at 2099-01-01T00:00:00.000000000Z": 2, "-platform x": 2, "nothing": 1} {
 		t.Run(line, func(t *testing.T) {
 			if got, out := v.update(strings.Fields(line)...); got != status {

@@ -128,7 +128,7 @@ func (m *Cache) keep(ctx context.Context, under string, all cacheContent, fresh 
 	}
 }
 
-// write writes looksFile. It does not matter if it can't: the disk may be full, or only there to read.
+// write writes CacheFile. It does not matter if it can't: the disk may be full, or only there to read.
 func (m *Cache) write(ctx context.Context, under string, all cacheContent) {
 	h := m.Home
 	data, err := all.encode(m.seal(under))
@@ -145,7 +145,7 @@ func (m *Cache) write(ctx context.Context, under string, all cacheContent) {
 	_ = (&durable.Disk{Scratch: true}).WriteFile(h.Path(CacheFile), data, 0o600) // of a cut file, the seal is wrong
 }
 
-// A keptBox is a box in looksFile.
+// A keptBox is a box in CacheFile.
 type keptBox struct {
 	Label contract.Label
 	Heard cacheEntry

@@ -85,8 +85,8 @@ func NewRepo(h *profile.Home, s store.Store, keys ...ed25519.PrivateKey) *Repo {
 		Cache: &heartbeats.Cache{Home: h}}
 }
 
-// A Snapshot is the store at one moment, under the trust document of that moment. It reads each document once, when
-// it is first asked for, so its answers agree with each other. Whatever loops or waits takes a new one.
+// A Snapshot is one reading of the store, under the trust document that was newest when it began. It reads each
+// document once, when it is first asked for, so no answer changes. Whatever loops or waits takes a new one.
 //
 // Callers don't change what it returns, and don't use it from two goroutines at once.
 type Snapshot struct {
@@ -142,6 +142,16 @@ func (r *Repo) Snapshot(ctx context.Context) (*Snapshot, error) {
 			"by time", skew.Abs().Round(time.Second), r.Store)
 	}
 	return r.Under(set), err
+}
+
+// Again returns a new snapshot of the same kind, for a verb that has waited for a person.
+func (s *Snapshot) Again(ctx context.Context) (*Snapshot, error) {
+	next, err := s.Repo.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	next.replacing = s.replacing
+	return next, nil
 }
 
 // Under returns a snapshot under a given trust document, such as one that is about to be published.

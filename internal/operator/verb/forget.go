@@ -80,7 +80,11 @@ func (p *ForgetPlan) Commit(ctx context.Context) error {
 	if !p.Box {
 		return nil
 	}
-	return forgetBox(ctx, p.snapshot, p.Label)
+	s, err := p.snapshot.Again(ctx) // the keys to revoke are those that have the name now
+	if err != nil {
+		return err
+	}
+	return forgetBox(ctx, s, p.Label)
 }
 
 func forgetBox(ctx context.Context, s *repo.Snapshot, label contract.Label) error {

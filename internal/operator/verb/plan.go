@@ -1,5 +1,5 @@
 // Package verb has what an operator can do, without flags and without printing. A request says what is wanted. Its Plan
-// method reads one snapshot and changes nothing; the plan is what a front end shows, and what Commit then writes.
+// method reads one snapshot and leaves the store alone; the plan is what a front end shows, and what Commit writes.
 //
 // Update, Set, Rollback and Init all make a Plan, so they commit (commit.go) and follow the boxes (follow.go) alike.
 package verb
@@ -124,15 +124,15 @@ func (p *Plan) useRows(rows []status.Row, err error) error {
 }
 
 // checkGuard returns an error if there is no box to wait for, or too few that could halt a promote.
-func (p *Plan) checkGuard() error {
-	if !p.Rollout.Guard.Follows() || len(p.Steps) == 0 {
+func (p *Plan) checkGuard(proposals ...forecast.Proposal) error {
+	if !p.Rollout.Guard.Follows() || len(proposals) == 0 {
 		return nil
 	}
-	if !slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Follow() > 0 }) {
-		return fmt.Errorf("there is nobody to wait for: %s. Nothing was promoted", p.Steps[0].WhyNobody())
+	if !slices.ContainsFunc(proposals, func(p forecast.Proposal) bool { return p.Follow() > 0 }) {
+		return fmt.Errorf("there is nobody to wait for: %s. Nothing was promoted", proposals[0].WhyNobody())
 	}
-	for _, step := range p.Steps {
-		if err := step.CanHalt(p.Rollout.Guard.HaltAfter); err != nil {
+	for _, proposal := range proposals {
+		if err := proposal.CanHalt(p.Rollout.Guard.HaltAfter); err != nil {
 			return err
 		}
 	}

@@ -49,9 +49,24 @@ func (r Rollout) check() error {
 }
 
 // changesNothing is the one rule for a request that names no release of its own: it leaves a channel alone that has the
-// same content, unless it asks for urgency, an expiry or a time. So a timer can repeat it.
-func (r Rollout) changesNothing(sameContent bool) bool {
-	return sameContent && !r.Urgent && r.Life == nil && r.At.IsZero()
+// same content, unless it asks for a time, for urgency that it lacks, or for an expiry that is due. So a timer can
+// repeat it.
+func (r Rollout) changesNothing(head repo.Head, sameContent bool, now time.Time) bool {
+	hurries := r.Urgent && !head.Payload.Urgent
+	return sameContent && !hurries && r.At.IsZero() && !r.renews(head, now)
+}
+
+// renews reports whether the rollout gives a pointer another lifetime, or the same one when half of it is over. A timer
+// with -expires then keeps its channel alive, without a promote at each run.
+func (r Rollout) renews(head repo.Head, now time.Time) bool {
+	expires := head.Payload.ExpiresAt
+	switch {
+	case r.Life == nil:
+		return false
+	case expires.IsZero():
+		return *r.Life > 0
+	}
+	return *r.Life != head.Payload.Life() || expires.Sub(now) < *r.Life/2
 }
 
 // spread returns the spread of a promote in the place of a head, given the usual one. No box should begin after the

@@ -125,6 +125,11 @@ func (set Set) Plan(ctx context.Context, s *repo.Snapshot) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if set.Secret != nil { // a person may have taken long, and a box that was forgotten meanwhile must not get it
+		if s, err = s.Again(ctx); err != nil {
+			return nil, err
+		}
+	}
 	after, err := setups.Edit(before.Lines, set.Scope.Box, lines)
 	if err != nil {
 		return nil, err
@@ -145,7 +150,7 @@ func (set Set) Plan(ctx context.Context, s *repo.Snapshot) (*Plan, error) {
 		return nil, &outcome.ConfigError{Err: &setups.UnreadableError{Secrets: p.Unreadable}}
 	case set.Again && len(after.Secrets()) > 0:
 		changes = append(changes, "the secrets are encrypted again, for the boxes that are accepted now")
-	case set.Rollout.changesNothing(same):
+	case set.Rollout.changesNothing(before.Head, same, s.Now()):
 		p.skip(before.Head, Unchanged, "Nothing changes: this is promoted on channel %s already.", before.Head.Channel)
 		return p, nil
 	case same && set.Rollout.Urgent:
@@ -205,7 +210,7 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 	if err := p.useRows(s.Rows(ctx)); err != nil {
 		return err
 	}
-	rows := set.affected(p.rows)
+	rows := set.affected(p.rows, before.Head, after)
 	step, err := p.propose(ctx, before.Head, rows, forecast.Request{Upload: upload, Setup: after, Brief: set.Brief})
 	if err != nil {
 		return err
@@ -215,14 +220,18 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 	step.Warnings = slices.Concat(setups.UnreadableWarnings(p.Unreadable),
 		setups.UnacceptedWarnings(channel, after, p.rows),
 		forecast.Retries(ctx, s, channel, before.Lines, after, p.rows), step.Warnings)
-	return p.checkGuard()
+	// All boxes of the channel take a setup, so all of them are followed.
+	return p.checkGuard(forecast.Propose(ctx, s, before.Head, upload.Release, upload.ManifestVersion, p.rows))
 }
 
 // affected returns the rows of the boxes on which the new setup does something. The others of its channel take it, too,
-// and find nothing new in it.
-func (set Set) affected(rows []status.Row) []status.Row {
+// and find nothing new in it, unless they were accepted after the last one: then it brings them their secrets.
+func (set Set) affected(rows []status.Row, last repo.Head, setup contract.Setup) []status.Row {
 	if set.Scope.Box == "" || set.Again || set.Rollout.Urgent {
 		return rows
 	}
-	return slices.DeleteFunc(slices.Clone(rows), func(r status.Row) bool { return r.Label != string(set.Scope.Box) })
+	hasSecrets := len(setup.Secrets()) > 0
+	return slices.DeleteFunc(slices.Clone(rows), func(r status.Row) bool {
+		return r.Label != string(set.Scope.Box) && !(hasSecrets && r.AcceptedAt.After(last.PromotedAt.Time))
+	})
 }

@@ -67,7 +67,7 @@ func (u Update) Plan(ctx context.Context, s *repo.Snapshot, progress Progress) (
 		}
 		step.Warnings = append(releaseWarnings(upload, heads[0], heads[1], errs[1]), step.Warnings...)
 	}
-	return p, p.checkGuard()
+	return p, p.checkGuard(p.Proposals()...)
 }
 
 // releaseWarnings say what is unusual about a release, given what is on its channel and on the canary's.

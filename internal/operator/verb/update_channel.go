@@ -34,7 +34,8 @@ func (from OtherChannel) uploads(ctx context.Context, u Update, p *Plan, _ Progr
 		return nil, err
 	}
 	release := source.Payload.Current
-	if u.Rollout.changesNothing(repo.ReleaseDigest(head.Payload.Current) == repo.ReleaseDigest(release)) {
+	same := repo.ReleaseDigest(head.Payload.Current) == repo.ReleaseDigest(release)
+	if u.Rollout.changesNothing(head, same, s.Now()) {
 		p.skip(head, Unchanged, "%s is %s on %s already, as on %s.", u.Component, release.Version, u.Channel, from.Channel)
 		return nil, nil
 	}

@@ -77,7 +77,7 @@ func (v Vendor) skips(ctx context.Context, p *Plan, t contract.Target, sums upst
 	case head.WentBack(sums.Version):
 		p.skip(head, RolledBack, "%s was rolled back from %s on %s: to promote it again, add -version %[2]s.", t.Component,
 			sums.Version, t.Channel)
-	case p.Rollout.changesNothing(sums.Matches(head.Payload.Current, t.Component, platforms)):
+	case p.Rollout.changesNothing(head, sums.Matches(head.Payload.Current, t.Component, platforms), p.snapshot.Now()):
 		p.skip(head, Unchanged, "%s is %s on %s already, the newest release.", t.Component, sums.Version, t.Channel)
 	default:
 		return false, nil
