@@ -30,6 +30,9 @@ func (c command) everywhere(one verbFunc) verbFunc {
 		}
 		names, failed := profile.Deployments()
 		if len(names) > 1 {
+			if c.set.Lookup("store").Value.String() != "" {
+				return outcome.Usage("each deployment has a store of its own: leave out -store, and unset SLUICE_STORE")
+			}
 			ctx = context.WithValue(ctx, severalKey{}, true)
 		}
 		for _, name := range names {

@@ -73,9 +73,10 @@ func (f *initFlags) runRestore(ctx context.Context) error {
 		f.say("\nThis machine still uses %s, and boxes read %s: see 'Moving to another bucket' in the guide.\n", usual,
 			home.Deployment.Store)
 	}
-	document := restoreDocument{Schema: contract.One, Store: s.String(), Written: !f.plan, Objects: plan.Objects(),
-		TrustDocument: plan.Trust, AcceptedBoxes: plan.Boxes, Pointers: plan.Pointers, LostPointers: plan.LostPointers,
-		LostSetups: plan.LostSetups, LostTrust: plan.LostTrust, LostTokens: plan.LostTokens}
+	document := restoreDocument{Schema: contract.One, Store: s.String(), Written: !f.plan && plan.Objects() > 0,
+		Objects: plan.Objects(), TrustDocument: plan.Trust, AcceptedBoxes: plan.Boxes, Pointers: plan.Pointers,
+		LostPointers: plan.LostPointers, LostSetups: plan.LostSetups, LostTrust: plan.LostTrust,
+		LostTokens: plan.LostTokens}
 	for _, bundle := range plan.MissingBundles {
 		document.MissingBundles = append(document.MissingBundles, missingBundleDocument(bundle))
 	}

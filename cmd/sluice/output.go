@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"os"
+	"strconv"
 	"sync"
 
+	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/program"
 )
@@ -25,6 +28,17 @@ func (o *output) jsonFlag(set *flag.FlagSet) {
 func (o *output) planFlag(set *flag.FlagSet) {
 	set.BoolVar(&o.plan, "plan", false, "only say what would change")
 	program.IgnoreVariable(set, "plan")
+}
+
+// warnOfIgnoredPlan tells whoever has exported SLUICE_PLAN that a verb is about to change something all the same.
+func (c command) warnOfIgnoredPlan(run verbFunc) verbFunc {
+	return func(ctx context.Context, operands []string) error {
+		exported, _ := strconv.ParseBool(os.Getenv(config.Key("plan")))
+		if plan := c.set.Lookup("plan"); exported && plan != nil && len(program.Given(plan)) == 0 {
+			program.Eprintf("warning: 'sluice %s' ignores SLUICE_PLAN: to change nothing, type -plan\n", c.path)
+		}
+		return run(ctx, operands)
+	}
 }
 
 // say prints for a person: to standard output, unless that is for JSON.

@@ -14,6 +14,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/verb"
+	"sluice/internal/outcome"
 	"sluice/internal/phrase"
 	"sluice/internal/program"
 	"sluice/internal/store"
@@ -149,7 +150,10 @@ func commitToken(ctx context.Context, out output, plan *verb.TokenPlan, home *pr
 
 // showUsers shows who may use the console, and who granted that.
 func (f *tokenFlags) showUsers(ctx context.Context) error {
-	warnUnused(f.set, "without a name", "allow", "deny", "fleet", "only", "role")
+	if program.Typed(f.set, "deny") || program.Typed(f.set, "allow") { // the variable of a script may be empty
+		return outcome.Guide("-deny and -allow are for one box: sluice token LABEL -deny")
+	}
+	warnUnused(f.set, "without a name", "fleet", "only", "role")
 	h, err := f.home(ctx)
 	if err != nil {
 		return err

@@ -165,7 +165,9 @@ func TestEachOfAllDeploymentsGetsItsOwn(t *testing.T) {
 	if status, _, stderr := d.run("set -deployment all -yes -secret hello.PASSWORD", "sesame"); status != 0 {
 		t.Fatal(stderr)
 	}
-	d.newStore("pages")
+	if status, _, stderr := d.run("status -deployment all -store "+d.newStore("pages"), ""); status != outcome.ExitUsage {
+		t.Errorf("one store for all: exit status %d: %s", status, stderr)
+	}
 	d.ok("status -deployment all -html pages")
 	d.ok("status -deployment all -fleet-metrics fleet.prom")
 	for _, name := range []string{"shops", "tills"} {
@@ -189,7 +191,7 @@ func TestFlagsThatDontGoTogether(t *testing.T) {
 	d.ok("token bob -role viewer")
 	d.ok("keygen -o spare")
 	for _, line := range []string{"token eve -role owner -deny", "token bob -deny", "update -yes -version 1 -file " + file,
-		"trust add spare.pub -only hello@beta -family trust"} {
+		"trust add spare.pub -only hello@beta -family trust", "token -deny", "init -components a=b -plan"} {
 		if status, _, stderr := d.run(line, ""); status != outcome.ExitUsage {
 			t.Errorf("sluice %s: exit status %d: %s", line, status, stderr)
 		}
@@ -200,7 +202,10 @@ func TestFlagsThatDontGoTogether(t *testing.T) {
 			t.Errorf("sluice %s: exit status %d: %s", line, status, stderr)
 		}
 	}
-	d.env = []string{"SLUICE_VERSION=7", "SLUICE_TIMEOUT=1m"}
+	d.env = []string{"SLUICE_VERSION=7", "SLUICE_TIMEOUT=1m", "SLUICE_PLAN=1"}
+	if _, _, stderr := d.run("token box-1", ""); !strings.Contains(stderr, "SLUICE_PLAN") {
+		t.Errorf("it was meant as a dry run: %s", stderr)
+	}
 	if status, _, stderr := d.run("update -yes -file "+file, ""); status != 0 || strings.Contains(stderr, "-timeout") {
 		t.Errorf("exit status %d: %s", status, stderr)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -65,12 +66,29 @@ func (i Init) Plan(ctx context.Context) (*InitPlan, error) {
 		return nil, outcome.Usage("the endpoint must not hold a user or a password: see 'The store' in the guide")
 	}
 	if i.Home != nil {
-		return p, nil
+		return p, i.checkFollow(ctx)
 	}
 	if _, err := profile.NewHomeOf(i.Name); err != nil {
 		return nil, err
 	}
 	return p, Unprepared(ctx, i.Store)
+}
+
+// checkFollow returns an error if the boxes of a known deployment follow something else than the request says.
+func (i Init) checkFollow(ctx context.Context) error {
+	if len(i.Bootstrap.Follow) == 0 {
+		return nil
+	}
+	s, err := repo.Open(ctx, i.Home, i.Store)
+	if errors.Is(err, repo.ErrNoDeployment) { // Commit finishes an interrupted run, or says why it can't
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	first, err := Bootstrap{Follow: i.Bootstrap.Follow}.Plan(ctx, s)
+	first.Close()
+	return err
 }
 
 // Commit makes what is missing: keys, home, trust document, and the first promotes. If it is interrupted, the request
