@@ -76,6 +76,9 @@ func (m *machine) commandLine() []string {
 	}
 	return slices.Concat(m.qemu, []string{
 		"-accel", "tcg", "-m", "1024", "-nodefaults", "-nic", "none", "-display", "none", "-no-reboot",
+		// The machine's clock counts a nanosecond for each instruction. By this one's, an emulated processor is so slow
+		// that a version command misses its ten seconds, and more so when this machine is busy.
+		"-icount", "shift=0",
 		"-kernel", m.kernel, "-append", strings.Join(kernelOptions, " "),
 		// There is no initramfs. Debian's cloud kernel has NVMe built in, and udev loads the modules for virtio.
 		"-drive", "format=raw,if=none,id=root,file=" + m.path("root.img"), "-device", "nvme,drive=root,serial=root",
