@@ -1,13 +1,11 @@
-// Apply installs what is staged, or goes back. systemd starts `apply -component
-// NAME` when stage has raised its marker.
+// Apply installs what is staged, or goes back. systemd starts `apply -component NAME` when stage has raised its marker.
 //
-// It reads sets/ and root's records. It writes them, /etc and the service manager's
-// state. It reaches no network except loopback. If it is killed, recover finishes or
-// undoes its work.
+// It reads sets/ and root's records. It writes them, /etc and the service manager's state. It reaches no network except
+// loopback. If it is killed, recover finishes or undoes its work.
 //
-// It installs a release only from sets/, but it has untrusted input too: upkeep's marker,
-// the pointer that sluice-pointer@ downloads for a store probe (whose signature it checks),
-// the answers of probes, the output of version commands, and the logs of services.
+// It installs a release only from sets/, but it has untrusted input too: upkeep's marker, the pointer that
+// sluice-pointer@ downloads for a store probe (whose signature it checks), the answers of probes, the output of version
+// commands, and the logs of services.
 package main
 
 import (

@@ -1,9 +1,8 @@
-// Fetch is the only program of a box that talks to the network. systemd runs `fetch
-// watch` all the time, and `fetch pointer` when root needs a pointer.
+// Fetch is the only program of a box that talks to the network. systemd runs `fetch watch` all the time, and `fetch
+// pointer` when root needs a pointer.
 //
-// It reads the store, /etc/sluice and root's records. It writes incoming/ of each
-// component and the heartbeat, and raises the marker fetched. It does not check
-// bundles, and root decides again whatever fetch has decided.
+// It reads the store, /etc/sluice and root's records. It writes incoming/ of each component and the heartbeat, and
+// raises the marker fetched. It does not check bundles, and root decides again whatever fetch has decided.
 package main
 
 import (

@@ -1,8 +1,7 @@
-// Recover finishes or undoes an interrupted roll. systemd runs it at boot and when
-// apply has failed.
+// Recover finishes or undoes an interrupted roll. systemd runs it at boot and when apply has failed.
 //
-// It reads and writes what apply does, and needs only root's own files. It runs
-// from the good set: the new build may be what is broken.
+// It reads and writes what apply does, and needs only root's own files. It runs from the good set: the new build may be
+// what is broken.
 package main
 
 import (

@@ -40,7 +40,7 @@ func TestWhatOthersMayGive(t *testing.T) {
 				}
 			}
 			if len(roles) > 0 {
-				fmt.Fprintf(&said, "%s -%s: %s\n", path, f.Name, strings.Join(roles, ", "))
+				said.WriteString(fmt.Sprintf("%s -%s: %s\n", path, f.Name, strings.Join(roles, ", ")))
 			}
 		})
 	}

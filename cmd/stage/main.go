@@ -1,10 +1,9 @@
-// Stage is the only program of root that takes a release from the unprivileged programs.
-// systemd starts `stage -component NAME` when verify has raised its marker.
+// Stage is the only program of root that takes a release from the unprivileged programs. systemd starts `stage
+// -component NAME` when verify has raised its marker.
 //
-// It reads the hint, the pointer that sluice-pointer@ has downloaded, and the
-// verified tree. It writes sets/<version> and root's records, and raises the marker
-// staged. An attacker may control all that it reads, so it checks everything, runs
-// no other program, and has no network.
+// It reads the hint, the pointer that sluice-pointer@ has downloaded, and the verified tree. It writes sets/<version>
+// and root's records, and raises the marker staged. An attacker may control all that it reads, so it checks everything,
+// runs no other program, and has no network.
 package main
 
 import (

@@ -1,9 +1,8 @@
-// Verify checks and unpacks what fetch has downloaded. systemd starts `verify
-// -component NAME` when fetch has raised its marker.
+// Verify checks and unpacks what fetch has downloaded. systemd starts `verify -component NAME` when fetch has raised
+// its marker.
 //
-// It reads incoming/ and root's records. It writes verified/<version>/tree, the
-// hint and its verdict, and raises the marker requested. An attacker's bytes may
-// take it over, so it has no network, and root checks all of its work again.
+// It reads incoming/ and root's records. It writes verified/<version>/tree, the hint and its verdict, and raises the
+// marker requested. An attacker's bytes may take it over, so it has no network, and root checks all of its work again.
 package main
 
 import (

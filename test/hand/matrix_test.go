@@ -35,6 +35,7 @@ import (
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
+	"sluice/internal/token"
 	"sluice/internal/trust"
 	"sluice/test/sample"
 	"sluice/test/signed"
@@ -535,9 +536,12 @@ func (l *liar) said() map[string]bool {
 			if filepath.Base(name) == "unnamed.json" { // which bundles there are, he may say: see TestSweepBelievesNoStore
 				return
 			}
+			if strings.HasSuffix(name, "/copies/"+token.Key) { // nobody signs the tokens of a door, and new ones are random
+				return
+			}
 			maps.Copy(out, l.vouched(data, l.from))
 			if e, err := contract.Spoken.DecodeEnvelopeUpTo(contract.MaxBoxes, data); err == nil {
-				data = e.Payload
+				data = []byte(l.setup(string(e.Payload)))
 			}
 			out[timeless(strings.ReplaceAll(string(data), l.store.String(), "STORE"), l.from)] = true
 		})

@@ -499,7 +499,7 @@ func TestMembersOfStatusAreTold(t *testing.T) {
 		told = append(told, strings.Split(strings.ReplaceAll(names[1], "`", ""), ", ")...)
 	}
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[status.Row]()) {
-		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
+		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" && name != "-" {
 			there = append(there, name)
 		}
 	}
