@@ -8,47 +8,26 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/test/golden"
 )
 
 // withoutSystemd is a PATH like that of a build server.
 const withoutSystemd = "/bin/without/systemd-analyze"
 
-var rowForm = regexp.MustCompile(`(?m)^# (.+)\n\$ (.+)\n((?:[^#\n].*\n)*)`)
-
 // rows compares what a file says of commands, a row each, with what answer returns after such a command has
-// run in a folder. With GOLDEN=new it renews the file.
+// run in a folder.
 func rows(t *testing.T, file string, least int, answer func(t *testing.T, dir, command string) string) {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	known := rowForm.FindAllStringSubmatch(string(data), -1)
-	if len(known) < least {
-		t.Errorf("%d rows are known, of %d", len(known), least)
-	}
-	renewed := string(data)
-	for _, m := range known {
-		t.Run(m[1], func(t *testing.T) {
+	for _, row := range golden.Transcript(t, file, least) {
+		t.Run(row.Name, func(t *testing.T) {
 			dir := t.TempDir()
-			got := strings.ReplaceAll(answer(t, dir, m[2]), dir+"/", "")
-			got = strings.ReplaceAll(got, string(contract.Here()), "linux-HERE")
-			if os.Getenv("GOLDEN") == "new" {
-				renewed = strings.Replace(renewed, m[0], "# "+m[1]+"\n$ "+m[2]+"\n"+got, 1)
-			} else if got != m[3] {
-				t.Errorf("$ %s\n%swant:\n%s", m[2], got, m[3])
-			}
+			got := strings.ReplaceAll(answer(t, dir, row.Command), dir+"/", "")
+			row.Answered(t, strings.ReplaceAll(got, string(contract.Here()), "linux-HERE"))
 		})
-	}
-	if os.Getenv("GOLDEN") == "new" {
-		if err := os.WriteFile(file, []byte(renewed), 0o644); err != nil {
-			t.Fatal(err)
-		}
 	}
 }
 
