@@ -79,6 +79,8 @@ type Proposal struct {
 	Readers  []contract.Label // of its secrets: see Encrypt
 	Data     *DataLeft        // of a rollback, if the data of the services could go back, too
 	Warnings []string
+
+	RevertedSecrets []setups.SecretLine // of a rollback of component box: see setups.Reverted
 }
 
 // DataLeft says which boxes may still have a copy of the data of the release that a rollback goes to.
@@ -168,7 +170,9 @@ func ProposeRollback(ctx context.Context, o *repo.Snapshot, shown repo.Head, r r
 	}
 	p.Changes = setups.Differences(before, after)
 	p.Rolls = status.Rolls(before, after)
-	p.Warnings = append(failedBefore(p), Retries(ctx, o, p.Channel, before, after, rows)...)
+	p.RevertedSecrets = setups.Reverted(p.Channel, before, after)
+	p.Warnings = slices.Concat(setups.RevertedWarnings(p.RevertedSecrets), failedBefore(p),
+		Retries(ctx, o, p.Channel, before, after, rows))
 	forecast.Setup = after
 	AddEffects(ctx, o, &p, forecast, rows)
 	return p, nil
