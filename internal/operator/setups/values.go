@@ -16,10 +16,29 @@ import (
 	"sluice/internal/store"
 )
 
+// A MissingBundleError says that the store lacks the bundle of a channel's current release, as it does after a restore.
+// Only its manifest tells which values the release takes.
+type MissingBundleError struct {
+	Target  contract.Target
+	Version contract.Version
+}
+
+func (e *MissingBundleError) Error() string {
+	return fmt.Sprintf("can't check the value: %s %s is promoted on %s, but its bundle is missing from the store. Upload "+
+		"it again first, with a -file for each platform: sluice update -file FILE -channel %[3]s",
+		e.Target.Component, e.Version, e.Target.Channel)
+}
+
+// promotedReleases are the releases of a component that boxes can get.
+type promotedReleases struct {
+	manifests []contract.Manifest // of the current release of each channel, and then of their histories
+	missing   error               // a *MissingBundleError, if manifests lacks a current release
+}
+
 // CheckValues returns an error if no release that boxes can get takes a value that is new in a setup:
 // it is mistyped, or its release has yet to be promoted.
 func CheckValues(ctx context.Context, o *repo.Snapshot, before, after contract.Setup) error {
-	releases := map[contract.Component][]contract.Manifest{}
+	releases := map[contract.Component]promotedReleases{}
 	for label, section := range after {
 		for key, value := range section {
 			component, name, valued := strings.Cut(key, ".")
@@ -28,22 +47,23 @@ func CheckValues(ctx context.Context, o *repo.Snapshot, before, after contract.S
 			}
 			c := contract.Component(component)
 			if _, read := releases[c]; !read {
-				all, err := allManifests(ctx, o, c)
+				all, err := readReleases(ctx, o, c)
 				if err != nil {
 					return err
 				}
 				releases[c] = all
 			}
-			if err := taken(releases[c], name, value); err != nil {
-				return outcome.Usage("%s: %w", key, err) // the value may be a secret that he has typed there
+			if err := checkDeclared(releases[c].manifests, name, value); err != nil {
+				// Without the value: it may be a secret that was typed in the wrong place.
+				return outcome.Usage("%s: %w", key, cmp.Or(releases[c].missing, err))
 			}
 		}
 	}
 	return nil
 }
 
-// taken returns an error if none of the releases takes a value: that of the newest.
-func taken(releases []contract.Manifest, name, value string) error {
+// checkDeclared returns an error if none of the releases takes a value: that of the newest.
+func checkDeclared(releases []contract.Manifest, name, value string) error {
 	var first error
 	declared := map[string]bool{}
 	for _, m := range releases {
@@ -71,12 +91,11 @@ func taken(releases []contract.Manifest, name, value string) error {
 		", "))
 }
 
-// allManifests returns those of the current release of each channel of a component, and then of their
-// histories.
-func allManifests(ctx context.Context, o *repo.Snapshot, c contract.Component) ([]contract.Manifest, error) {
+// readReleases reads the manifests of all channels of a component.
+func readReleases(ctx context.Context, o *repo.Snapshot, c contract.Component) (promotedReleases, error) {
 	keys, err := o.Store.List(ctx, contract.PointersOf(c))
 	if err != nil {
-		return nil, err
+		return promotedReleases{}, err
 	}
 	var targets []contract.Target
 	for _, key := range keys {
@@ -84,37 +103,41 @@ func allManifests(ctx context.Context, o *repo.Snapshot, c contract.Component) (
 			targets = append(targets, contract.Target{Component: c, Channel: ch})
 		}
 	}
-	all, errs := o.Heads(ctx, targets...)
+	heads, errs := o.Heads(ctx, targets...)
 	var current, former []contract.Release
-	for i, shown := range all {
+	currentOn := map[contract.Version]contract.Target{}
+	for i, head := range heads {
 		if outcome.IsRefused(errs[i]) { // boxes take nothing from there either
 			o.Notice(errs[i].Error())
 			continue
 		}
 		if errs[i] != nil {
-			return nil, errs[i]
+			return promotedReleases{}, errs[i]
 		}
-		current, former = append(current, shown.Payload.Current), append(former, shown.Payload.History...)
+		current = append(current, head.Payload.Current)
+		former = append(former, head.Payload.History...)
+		currentOn[head.Payload.Current.Version] = targets[i]
 	}
-	var out []contract.Manifest
+	var releases promotedReleases
 	known := map[contract.Version]bool{}
 	for _, r := range append(current, former...) {
 		if known[r.Version] || len(r.Artifacts) == 0 {
 			continue
 		}
 		known[r.Version] = true
-		m, err := o.Manifest(ctx, r)
-		if store.IsNotExist(err) { // an old one may have been removed
-			continue
-		}
-		if errors.Is(err, bundle.ErrBad) { // no box takes it
+		manifest, err := o.Manifest(ctx, r)
+		switch {
+		case err == nil:
+			releases.manifests = append(releases.manifests, manifest)
+		case store.IsNotExist(err): // an old one may have been removed
+			if target, isCurrent := currentOn[r.Version]; isCurrent && releases.missing == nil {
+				releases.missing = &MissingBundleError{Target: target, Version: r.Version}
+			}
+		case errors.Is(err, bundle.ErrBad): // no box takes it
 			o.Notice(fmt.Sprintf("reading the manifest of %s %s: %s", c, r.Version, err))
-			continue
+		default:
+			return promotedReleases{}, err
 		}
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, m)
 	}
-	return out, nil
+	return releases, nil
 }
