@@ -2,7 +2,6 @@ package repo
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +29,12 @@ func followTrust(ctx context.Context, h *profile.Home, s store.Store) (trust.Set
 	var list sync.WaitGroup // every verb waits for this
 	list.Go(func() { keys, listed = s.List(ctx, contract.TrustPrefix) })
 	err = compareTrust(ctx, h, s, set, own)
-	if list.Wait(); err != nil || listed != nil {
-		return set, cmp.Or(err, listed)
+	list.Wait()
+	if err != nil {
+		return set, explainLostTrust(ctx, s, keys, set.Number, h.Dir != "", err)
+	}
+	if listed != nil {
+		return set, listed
 	}
 	get := func(n int) ([]byte, error) {
 		if !slices.Contains(keys, contract.TrustKey(n)) {
@@ -42,7 +45,7 @@ func followTrust(ctx context.Context, h *profile.Home, s store.Store) (trust.Set
 	for { // one Walk follows at most trust.MaxSteps documents
 		begun := set.Number
 		if set, err = set.Walk(get, h.AcceptTrust); err != nil {
-			return set, foreign(s, set.Number+1, err)
+			return set, explainLostTrust(ctx, s, keys, set.Number+1, false, foreign(s, set.Number+1, err))
 		}
 		if set.Number-begun < trust.MaxSteps {
 			return set, gap(ctx, h, s, set, keys)

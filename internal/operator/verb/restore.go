@@ -1,12 +1,9 @@
 package verb
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -16,7 +13,6 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/store"
-	"sluice/internal/trust"
 )
 
 // Restore writes a store that is lost, or that is an old copy, anew from the home. It puts back what was signed, byte
@@ -61,12 +57,8 @@ type restoredObject struct {
 	etag string // "": there was none
 }
 
-// lostTrustDocument stands in for an earlier trust document that the home does not have. Every verb, also of earlier
-// releases, refuses a store with a gap, and `init` would begin another deployment in one without document 1. Nobody has
-// signed it, so a box that reads it stays where it is.
-var lostTrustDocument = trust.Sign(contract.TrustLadder, []byte("lost with the store")).Encode()
-
-// Plan compares the store with the home. It refuses a store of another deployment, and one that has anything newer.
+// Plan compares the store with the home. It refuses a store of another deployment, and one that has anything newer,
+// unless the home has trust documents that an earlier restore lacked.
 func (r Restore) Plan(ctx context.Context) (*RestorePlan, error) {
 	if r.Home.Dir == "" {
 		return nil, outcome.Config("a deployment file is not enough to restore a store: run this on a machine that " +
@@ -78,9 +70,19 @@ func (r Restore) Plan(ctx context.Context) (*RestorePlan, error) {
 	}
 	p := &RestorePlan{Trust: set.Number, request: r, snapshot: repo.NewRepo(r.Home, r.Store).Under(set),
 		bundles: map[string]contract.Artifact{}}
-	chain, err := p.planTrust(ctx, newest)
+	stored, highest, err := p.storedTrust(ctx)
 	if err != nil {
 		return nil, err
+	}
+	chain, err := p.planTrust(stored, newest)
+	if err != nil {
+		return nil, err
+	}
+	if highest > p.Trust {
+		if err := p.planLostTrustOnly(stored, highest, chain); err != nil {
+			return nil, err
+		}
+		return p, nil
 	}
 	if err := p.planPointers(ctx); err != nil {
 		return nil, err
@@ -161,75 +163,4 @@ func (p *RestorePlan) errNewer(key string) error {
 	return outcome.Refuse(reason.Replay, "%q of %s is newer than what this machine knows. Nothing was written. "+
 		"Restore on the machine that has used the store last. If the store works, 'sluice init' brings this machine "+
 		"up to date", key, p.request.Store)
-}
-
-// planTrust returns the trust documents to write, the newest last.
-func (p *RestorePlan) planTrust(ctx context.Context, newest []byte) ([]restoredObject, error) {
-	keys, err := p.request.Store.List(ctx, contract.TrustPrefix)
-	if err != nil {
-		return nil, err
-	}
-	stored := map[int]store.Object{}
-	for _, key := range keys {
-		n, ok := contract.ParseTrustKey(key)
-		if !ok {
-			continue
-		}
-		if stored[n], err = p.stored(ctx, key, contract.MaxEnvelope); err != nil {
-			return nil, err
-		}
-		if bytes.Equal(stored[n].Data, lostTrustDocument) {
-			continue
-		}
-		claimed, err := trust.Accepted(stored[n].Data)
-		if contract.IsUpgrade(err) {
-			return nil, err
-		}
-		if err := p.checkOwn(key, claimed.Document.Deployment, err); err != nil {
-			return nil, err
-		}
-		if n > p.Trust {
-			return nil, p.errNewer(key)
-		}
-	}
-	var chain []restoredObject
-	for n := 1; n <= p.Trust; n++ {
-		own, there := newest, stored[n]
-		if n < p.Trust {
-			if own, err = p.earlierTrust(n); err != nil {
-				return nil, err
-			}
-		}
-		if there.Data != nil && !bytes.Equal(there.Data, lostTrustDocument) {
-			if own != nil && !samePayload(own, there.Data) {
-				return nil, outcome.Refuse(reason.BadSignature, "trust document %d of %s is not the one that this "+
-					"machine has. Nothing was written. Find out who writes there", n, p.request.Store)
-			}
-			continue
-		}
-		if own == nil {
-			p.LostTrust = append(p.LostTrust, n)
-			own = lostTrustDocument
-		}
-		if !bytes.Equal(own, there.Data) {
-			chain = append(chain, restoredObject{contract.TrustKey(n), own, there.ETag})
-		}
-	}
-	return chain, nil
-}
-
-// earlierTrust returns trust document n; nil if the home has none.
-func (p *RestorePlan) earlierTrust(n int) ([]byte, error) {
-	_, data, err := p.request.Home.TrustDocument(n)
-	if errors.Is(err, fs.ErrNotExist) {
-		return p.request.Home.Copy(contract.TrustKey(n))
-	}
-	return data, err
-}
-
-// samePayload reports whether two envelopes say the same. Their signatures may differ.
-func samePayload(a, b []byte) bool {
-	first, firstErr := contract.Spoken.DecodeEnvelope(a)
-	second, secondErr := contract.Spoken.DecodeEnvelope(b)
-	return firstErr == nil && secondErr == nil && bytes.Equal(first.Payload, second.Payload)
 }

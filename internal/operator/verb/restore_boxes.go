@@ -20,15 +20,24 @@ import (
 	"sluice/internal/trust"
 )
 
-// planBoxes plans the list of accepted boxes, and the enrolments.
-func (p *RestorePlan) planBoxes(ctx context.Context) error {
+// ownRoster returns the home's list of accepted boxes, and its signed form.
+func (p *RestorePlan) ownRoster() (contract.Boxes, []byte, error) {
 	kept, err := durable.ReadFile(p.request.Home.Path(profile.RosterFile), contract.MaxBoxes)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return contract.Boxes{}, nil, err
 	}
 	own, err := p.snapshot.Trust.Boxes(kept)
 	if err != nil { // there is none, or a key that signed it was removed
-		own = contract.Boxes{}
+		return contract.Boxes{}, nil, nil
+	}
+	return own, kept, nil
+}
+
+// planBoxes plans the list of accepted boxes, and the enrolments.
+func (p *RestorePlan) planBoxes(ctx context.Context) error {
+	own, kept, err := p.ownRoster()
+	if err != nil {
+		return err
 	}
 	there, err := p.stored(ctx, contract.BoxesKey, contract.MaxBoxes)
 	if err != nil {
