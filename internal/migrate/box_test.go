@@ -152,18 +152,14 @@ func TestConvert(t *testing.T) {
 	if conf, err := config.LoadComponent(b.root, "hello"); err != nil || conf.Pinned || conf.Channel != "stable" {
 		t.Errorf("'sluice set' does not decide about hello: %+v, %v", conf, err)
 	}
-	for _, warning := range []string{"component sync keeps running", "may be the old command"} {
-		if !strings.Contains(b.log.String(), warning) {
-			t.Errorf("it does not say %q: %s", warning, &b.log)
-		}
-	}
+	worded(t, b.log.String())
 	leaver := enroll.Leaver{Root: b.root, Disk: &durable.Disk{}, Manager: b.manager, Log: slog.New(slog.DiscardHandler),
 		Status: func(string, ...any) {}}
 	stays, err := leaver.Run(t.Context())
-	if err != nil || !exists(b.root.Join("/opt/sluice/sync/current/share/x")) ||
-		!strings.Contains(strings.Join(stays, "\n"), "sync: it stays") {
-		t.Errorf("leaving has taken the files of sync, or does not tell of them: %q, %v", stays, err)
+	if err != nil || !exists(b.root.Join("/opt/sluice/sync/current/share/x")) {
+		t.Errorf("leaving has taken the files of sync: %q, %v", stays, err)
 	}
+	worded(t, stays)
 }
 
 // replace changes a file of the box, which shares its blocks with those of other tests.
@@ -213,9 +209,10 @@ func TestUnfollowedComponentKeepsRunning(t *testing.T) {
 			b := newOldBox(t, o)
 			unfollow(b)
 			check(t, b.convert(nil))
-			if !config.Held(b.root, "hello") || !strings.Contains(b.log.String(), "follows no channel of hello") {
-				t.Errorf("held: %t: %s", config.Held(b.root, "hello"), &b.log)
+			if !config.Held(b.root, "hello") {
+				t.Error("it is not held")
 			}
+			worded(t, b.log.String())
 		})
 	}
 }
@@ -256,15 +253,15 @@ func TestUndoSurvivesAnOldUnitThatFails(t *testing.T) {
 func TestConversionIsRefused(t *testing.T) {
 	t.Parallel()
 	o := migrated(t)
-	for says, spoil := range map[string]func(b *oldBox){
-		"trusts none of the keys": func(b *oldBox) {
+	for name, spoil := range map[string]func(b *oldBox){
+		"another deployment": func(b *oldBox) {
 			other := operator{b.t, tree.InMemory(b.t)}
 			other.ok("init", "-store", "file://"+other.dir)
 			var err error
 			b.deployment, err = profile.ReadDeployment(other.deploymentFile())
 			check(b.t, err)
 		},
-		"the keys in this file are older": func(b *oldBox) { // the store has lost the document that removed a key
+		"older keys": func(b *oldBox) { // the store has lost the document that removed a key
 			stale := newOperator(b.t)
 			check(b.t, os.Remove(stale.path("old", contract.TrustKey(2))))
 			check(b.t, os.RemoveAll(stale.path("old", contract.PointersPrefix)))
@@ -274,21 +271,19 @@ func TestConversionIsRefused(t *testing.T) {
 			check(b.t, err)
 			check(b.t, os.Remove(b.root.TrustFile("hello", 2))) // so that it has a key in common
 		},
-		"does not hold the deployment of this file": func(b *oldBox) { b.deployment.Store = "file://" + old("store") },
-		"a roll of hello was interrupted":           func(b *oldBox) { b.replace("/opt/sluice/hello/journal.json", "{}") },
-		"digest-mismatch": func(b *oldBox) {
+		"the old store":   func(b *oldBox) { b.deployment.Store = "file://" + old("store") },
+		"an open journal": func(b *oldBox) { b.replace("/opt/sluice/hello/journal.json", "{}") },
+		"other bytes": func(b *oldBox) {
 			bundles, _ := filepath.Glob(strings.TrimPrefix(b.deployment.Store, "file://") + "/bootstrap/sluice/*/*")
 			spoilt := strings.ToUpper(read(b.t, bundles[0]))[:len(read(b.t, bundles[0]))]
 			check(b.t, (&durable.Disk{}).WriteFile(bundles[0], []byte(spoilt), 0o644))
 		},
 	} {
-		t.Run(says, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			b := newOldBox(t, o)
 			spoil(b)
 			before := b.contents()
-			if err := b.convert(nil); err == nil || !strings.Contains(err.Error(), says) {
-				t.Errorf("it says: %v", err)
-			}
+			worded(t, b.convert(nil))
 			if exists(filepath.Join(strings.TrimPrefix(b.deployment.Store, "file://"), contract.EnrolmentKey("box-1"))) {
 				t.Error("the store takes the box for enrolled")
 			}

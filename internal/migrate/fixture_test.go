@@ -16,6 +16,7 @@ import (
 
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
+	"sluice/test/golden"
 	"sluice/test/released"
 	"sluice/test/tree"
 )
@@ -256,6 +257,18 @@ func (o operator) ok(args ...string) string {
 		o.t.Fatalf("sluice %s: exit status %d: %s", strings.Join(args, " "), status, out)
 	}
 	return out
+}
+
+// promotedRow is a row of the table of pointers. It ends with an age and with who runs the test.
+var promotedRow = regexp.MustCompile(`(?m)^(\w+ +\w+ +[\d.]+ +\d+)  .*$`)
+
+// worded compares with the golden file, on whichever machine the test runs.
+func worded(t *testing.T, said any) {
+	t.Helper()
+	if text, is := said.(string); is {
+		said = promotedRow.ReplaceAllString(text, "$1 …")
+	}
+	golden.Wording(t, said, string(contract.Here()), "PLATFORM")
 }
 
 // contents returns the mode and content of each file and link below a folder.

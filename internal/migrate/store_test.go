@@ -19,6 +19,7 @@ import (
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/rotate"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/token"
 	"sluice/internal/trust"
@@ -96,27 +97,17 @@ func (o operator) checkMigrated() {
 func TestMigrate(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
-	out := o.ok(o.migration()...)
-	for _, want := range []string{"hello      canary   1.2", "hello      stable   1.1", "sync@stable is left out",
-		"trust document 2", "tokens of box-1"} {
-		if !strings.Contains(out, want) {
-			t.Errorf("it does not say %q: %s", want, out)
-		}
-	}
+	worded(t, o.ok(o.migration()...))
 	o.checkMigrated()
 
 	before := contents(t, o.dir)
-	if out := o.ok(o.migration()...); !strings.Contains(out, "was migrated before") {
-		t.Errorf("a second run says: %s", out)
-	}
+	worded(t, o.ok(o.migration()...))
 	if paths := changed(before, contents(t, o.dir)); len(paths) > 0 {
 		t.Errorf("a second run has changed %q", paths)
 	}
 
 	// The home knows store and key.
-	if out := o.ok("rollback", "hello", "-yes"); !strings.Contains(out, "hello is 1.0 on stable") {
-		t.Errorf("rollback: %s", out)
-	}
+	worded(t, o.ok("rollback", "hello", "-yes"))
 	for _, args := range [][]string{{"rollback", "sluice", "-yes"}, {"rollback", "sluice", "-to", "0.1.0", "-yes"},
 		{"update", "sluice", "-version", "0.1.0", "-yes"}, {"update", "-file", old("pipeline.tar.zst"), "-yes"}} {
 		if status, out := o.run(args...); status == 0 {
@@ -161,66 +152,66 @@ func TestRefusals(t *testing.T) {
 		args   func(o operator, usual []string) []string
 		tamper func(o operator)
 		status int
-		says   string
+		code   reason.Code
 	}{
-		"a stranger's key": {status: outcome.ExitConfig, says: "which this deployment does not trust",
+		"a stranger's key": {status: outcome.ExitConfig,
 			args: func(_ operator, a []string) []string { return with(a, old("spare.key"), old("stranger.key")) }},
-		"a key that was removed": {status: outcome.ExitConfig, says: "which this deployment does not trust",
+		"a key that was removed": {status: outcome.ExitConfig,
 			args: func(_ operator, a []string) []string { return with(a, old("spare.key"), old("first.key")) }},
-		"one key twice, for a threshold of two": {status: outcome.ExitConfig, says: "2 of their keys, and you gave 1",
+		"one key twice, for a threshold of two": {status: outcome.ExitConfig,
 			args: func(_ operator, a []string) []string { return with(a, old("spare.key"), old("daily.key")) }},
-		"no key for pointers": {status: outcome.ExitConfig, says: "pointer documents need",
+		"no key for pointers": {status: outcome.ExitConfig,
 			args: func(_ operator, a []string) []string { return with(a, old("daily.key"), old("spare.key")) }},
-		"the file of another deployment with the same key": {status: outcome.ExitFailed, says: "wrong-deployment",
+		"the file of another deployment with the same key": {status: outcome.ExitFailed, code: "wrong-deployment",
 			args: func(_ operator, a []string) []string { return with(a, old("deployment.json"), old("other.json")) }},
-		"no deployment file": {status: outcome.ExitConfig, says: "is not the deployment file",
+		"no deployment file": {status: outcome.ExitConfig,
 			args: func(_ operator, a []string) []string { return with(a, old("deployment.json"), old("trust.json")) }},
-		"to the old store": {status: outcome.ExitConfig, says: "is not empty",
+		"to the old store": {status: outcome.ExitConfig,
 			args: func(o operator, a []string) []string {
 				return with(a, "file://"+o.path("new"), "file://"+o.path("old"))
 			}},
-		"to the folder above the old store": {status: outcome.ExitUsage, says: "lies in the other",
+		"to the folder above the old store": {status: outcome.ExitUsage,
 			args: func(o operator, a []string) []string { return with(a, "file://"+o.path("new"), "file://"+o.dir) }},
-		"nobody says yes": {status: outcome.ExitUsage, says: "add -yes",
+		"nobody says yes": {status: outcome.ExitUsage,
 			args: func(_ operator, a []string) []string { return with(a, "-yes") }},
-		"a door, and none for the new store": {status: outcome.ExitUsage, says: "-box-store",
+		"a door, and none for the new store": {status: outcome.ExitUsage,
 			tamper: func(o operator) {
 				text := strings.Replace(read(o.t, old("deployment.json")), "file://"+old("store"), "https://door.example.com", 1)
 				write(o.t, o.path("door.json"), text, 0o644)
 			},
 			args: func(_ operator, a []string) []string { return with(a, old("deployment.json"), "door.json") }},
-		"a name that this machine has": {status: outcome.ExitUsage, says: "already knows a deployment",
+		"a name that this machine has": {status: outcome.ExitUsage,
 			tamper: func(o operator) {
 				check(o.t, os.Mkdir(o.path("third"), 0o755))
 				o.ok("init", "-store", "file://"+o.path("third"))
 			}},
-		"a pointer by a stranger": {status: outcome.ExitFailed, says: "bad-signature: \"" + helloPointer,
+		"a pointer by a stranger": {status: outcome.ExitFailed, code: "bad-signature",
 			tamper: func(o operator) { o.resign(helloPointer, contract.PointerLadder, "stranger.key", "", "") }},
-		"a pointer of before the rotation": {status: outcome.ExitFailed, says: "bad-signature: \"" + helloPointer,
+		"a pointer of before the rotation": {status: outcome.ExitFailed, code: "bad-signature",
 			tamper: func(o operator) { write(o.t, o.path("old", helloPointer), read(o.t, old("replayed.json")), 0o644) }},
-		"a pointer of another channel": {status: outcome.ExitFailed, says: "it was signed for hello on canary",
+		"a pointer of another channel": {status: outcome.ExitFailed, code: "bad-signature",
 			tamper: func(o operator) {
 				write(o.t, o.path("old", helloPointer), read(o.t, o.path("old/control/system/hello/canary.json")), 0o644)
 			}},
-		"a bundle of the history with other bytes": {status: outcome.ExitFailed, says: "digest-mismatch",
+		"a bundle of the history with other bytes": {status: outcome.ExitFailed, code: "digest-mismatch",
 			tamper: func(o operator) {
 				data := []byte(read(o.t, o.bundleOf("1.0")))
 				data[len(data)/2]++
 				write(o.t, o.bundleOf("1.0"), string(data), 0o644)
 			}},
-		"the promoted bundle is gone": {status: outcome.ExitFailed, says: "it is missing, and is promoted on stable",
+		"the promoted bundle is gone": {status: outcome.ExitFailed,
 			tamper: func(o operator) { check(o.t, os.Remove(o.bundleOf("1.1"))) }},
-		"another first trust document": {status: outcome.ExitFailed, says: "wrong-deployment",
+		"another first trust document": {status: outcome.ExitFailed, code: "wrong-deployment",
 			tamper: func(o operator) {
 				write(o.t, o.path("old", contract.TrustKey(1)), read(o.t, old("other/"+contract.TrustKey(1))), 0o644)
 			}},
-		"a trust document that only its own keys have signed": {status: outcome.ExitFailed, says: "trust document 1 names",
+		"a trust document that only its own keys have signed": {status: outcome.ExitFailed,
 			tamper: func(o operator) {
 				o.resign(contract.TrustKey(2), contract.TrustLadder, "daily.key", `"threshold": 2`, `"threshold": 1`)
 			}},
-		"a trust document that its own keys have not signed": {status: outcome.ExitFailed, says: "trust document 2 names",
+		"a trust document that its own keys have not signed": {status: outcome.ExitFailed,
 			tamper: func(o operator) { o.resign(contract.TrustKey(2), contract.TrustLadder, "first.key", "", "") }},
-		"a gap between trust documents": {status: outcome.ExitFailed, says: "it is missing, and document 3 is there",
+		"a gap between trust documents": {status: outcome.ExitFailed,
 			tamper: func(o operator) {
 				check(o.t, os.Rename(o.path("old", contract.TrustKey(2)), o.path("old", contract.TrustKey(3))))
 			}},
@@ -236,9 +227,11 @@ func TestRefusals(t *testing.T) {
 				args = row.args(o, args)
 			}
 			before := contents(t, o.dir)
-			if status, out := o.run(args...); status != row.status || !strings.Contains(out, row.says) {
-				t.Errorf("exit status %d, want %d and %q: %s", status, row.status, row.says, out)
+			status, out := o.run(args...)
+			if status != row.status || !strings.Contains(out, string(row.code)) {
+				t.Errorf("exit status %d, want %d and %q: %s", status, row.status, row.code, out)
 			}
+			worded(t, out)
 			if paths := changed(before, contents(t, o.dir)); len(paths) > 0 {
 				t.Errorf("it has written %q", paths)
 			}
@@ -269,13 +262,7 @@ func TestWarnings(t *testing.T) {
 	edits := strings.NewReplacer(`"hello": "stable"`, `"hello": "beta"`, "\n", "\r\n")
 	text := edits.Replace(read(t, old("deployment.json")))
 	write(t, o.path("edited.json"), "\ufeff"+text, 0o644)
-	out := o.ok(with(o.migration(), old("deployment.json"), "edited.json")...)
-	for _, want := range []string{`has lost "bootstrap/hello/1.0/`, "lazy 1 keeps running where it runs",
-		"lazy on stable has expired", "boxes follow hello on beta, and the old store has no pointer"} {
-		if !strings.Contains(out, want) {
-			t.Errorf("it does not say %q: %s", want, out)
-		}
-	}
+	worded(t, o.ok(with(o.migration(), old("deployment.json"), "edited.json")...))
 }
 
 // No box could be enrolled under a trust document that has expired.
@@ -319,7 +306,7 @@ func TestKilledAtEachWrite(t *testing.T) {
 				committed++
 				o.checkMigrated()
 			} else if status, out := o.run("history"); status == 0 ||
-				exists(o.deploymentFile()) && !strings.Contains(out, "'sluice migrate' was interrupted") {
+				exists(o.deploymentFile()) && !strings.Contains(out, "'sluice migrate'") {
 				t.Errorf("of half a store, history says: %s", out)
 			}
 			o.ok(o.migration()...)

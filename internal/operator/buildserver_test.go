@@ -14,6 +14,8 @@ import (
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/rotate"
 	"sluice/internal/operator/verb"
+	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/trust"
 )
 
@@ -74,7 +76,7 @@ func TestAKeyForCanaryDecidesNothingElsewhere(t *testing.T) {
 	})
 	at(2 * hour)
 	_, _, err := fromCanary(t, o, &hour)
-	says(t, err, "a key that is only for channel canary")
+	fails(t, err, outcome.ExitConfig)
 	if version, _, err := fromCanary(t, o, nil); err != nil || version != "2" { // a person has looked
 		t.Errorf("%q, %v", version, err)
 	}
@@ -85,9 +87,8 @@ func TestAKeyForCanaryDecidesNothingElsewhere(t *testing.T) {
 	}
 	for _, after := range []time.Duration{2 * hour, 3*hour - time.Second} {
 		at(after)
-		if version, wait, err := fromCanary(t, o, &hour); err != nil ||
-			!strings.HasPrefix(wait, "edge is 1 on canary only since") {
-			t.Errorf("after %s: %s, %q, %v", after, version, wait, err)
+		if version, skip, err := fromCanary(t, o, &hour); err != nil || skip.Cause != verb.TooYoung {
+			t.Errorf("after %s: %s, %q, %v", after, version, skip.Text, err)
 		}
 	}
 	at(4 * hour)
@@ -110,7 +111,7 @@ func TestARemovedServerLeavesNothing(t *testing.T) {
 	}
 	o = reopened(t, o)
 	_, err = promote(o, "edge", "canary", repo.Promotion{Release: release("2")})
-	says(t, err, "is not trusted")
+	failsWith(t, err, reason.BadSignature)
 	if p, err := replace(o, canary, release("2")); err != nil || history(p) != "2" {
 		t.Errorf("%s, %v", history(p), err)
 	}
@@ -199,7 +200,7 @@ func TestAVersionWithOtherBytesIsNotWritten(t *testing.T) {
 		}
 	}
 	_, err := promote(o, "edge", "stable", repo.Promotion{Release: whole("1", "others")})
-	says(t, err, "with other bytes")
+	failsWith(t, err, reason.Mutated)
 	if p, err := later(o).Head(context.Background(), edge); err != nil || history(p.Pointer) != "2 1" {
 		t.Errorf("%s, %v", history(p.Pointer), err)
 	}
@@ -229,7 +230,7 @@ func TestAServerUndoesNothingElse(t *testing.T) {
 		t.Fatal(err)
 	}
 	all, err := later(o).LastUpdate(ctx, "canary")
-	says(t, err, "is undone already")
+	failsWith(t, err, reason.NoArtifact)
 	if len(all) > 0 {
 		t.Errorf("%+v", all)
 	}

@@ -1,13 +1,13 @@
 package operator
 
 import (
-	"strings"
 	"testing"
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/status"
+	"sluice/internal/reason"
 )
 
 // The boxes tell what runs, and the plan what is to run.
@@ -30,8 +30,5 @@ func TestJammed(t *testing.T) {
 	}
 	app.Declares.Needs["web"] = nil
 	web := plan("web", "1", map[contract.Component]contract.OneOf{"app": nil})
-	if err := forecast.CheckDeadlock(t.Context(), later(o), []repo.Upload{web, app}, "stable", nil); err == nil ||
-		!strings.Contains(err.Error(), "a new box could install neither") {
-		t.Errorf("they need each other: %v", err)
-	}
+	failsWith(t, forecast.CheckDeadlock(t.Context(), later(o), []repo.Upload{web, app}, "stable", nil), reason.Needs)
 }

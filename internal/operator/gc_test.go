@@ -12,6 +12,7 @@ import (
 	"sluice/internal/operator/gc"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
@@ -105,14 +106,15 @@ func TestSweep(t *testing.T) {
 		return contract.Artifact{Key: contract.BootstrapKey("edge", "0", "x"), Size: 1, SHA256: contract.Sum([]byte(text))}
 	}
 	file := t.TempDir() + "/x"
-	for text, want := range map[string]string{"y": "with other bytes", "0": ""} {
+	comesBack := func(text string) error {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		err := repo.MirrorFile(context.Background(), s.Store, file, artifact(text), func(int64) {})
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
-			t.Errorf("0 comes back with %q: %v", text, err)
-		}
+		return repo.MirrorFile(context.Background(), s.Store, file, artifact(text), func(int64) {})
+	}
+	failsWith(t, comesBack("y"), reason.Mutated)
+	if err := comesBack("0"); err != nil {
+		t.Errorf("0 can't come back with its own bytes: %v", err)
 	}
 	s.has("0 1 2 3")
 }
@@ -121,17 +123,17 @@ func TestSweep(t *testing.T) {
 func TestSweepBelievesNoStore(t *testing.T) {
 	pointer := contract.PointerKey("edge", "canary", 1)
 	for name, c := range map[string]struct {
-		lie  func(s *swept)
-		gone string
-		told string
+		lie   func(s *swept)
+		gone  string
+		fails bool
 	}{
-		"nothing":          {func(*swept) {}, "edge 0", ""},
-		"a hidden pointer": {func(s *swept) { s.store.hidden = pointer }, "edge 0", ""},
+		"nothing":          {func(*swept) {}, "edge 0", false},
+		"a hidden pointer": {func(s *swept) { s.store.hidden = pointer }, "edge 0", false},
 		"no pointer": {func(s *swept) {
 			if err := s.store.Store.Delete(context.Background(), pointer); err != nil {
 				s.Fatal(err)
 			}
-		}, "", "it is gone"},
+		}, "", true},
 		"an old pointer": {func(s *swept) {
 			old, err := s.store.Get(context.Background(), pointer, contract.MaxEnvelope, "")
 			if err != nil {
@@ -141,14 +143,13 @@ func TestSweepBelievesNoStore(t *testing.T) {
 				s.Fatal(err)
 			}
 			put(s.T, s.Snapshot, pointer, old.Data)
-		}, "", "there was a newer promote"},
-		"a pointer that nobody signed": {func(s *swept) { put(s.T, s.Snapshot, pointer, []byte("{}")) }, "",
-			"is not trusted"},
+		}, "", true},
+		"a pointer that nobody signed": {func(s *swept) { put(s.T, s.Snapshot, pointer, []byte("{}")) }, "", true},
 		"no memory": {func(s *swept) {
 			if err := os.WriteFile(s.Home.Path(gc.UnnamedFile), []byte("x"), 0o600); err != nil {
 				s.Fatal(err)
 			}
-		}, "", ""},
+		}, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSwept(t)
@@ -156,8 +157,11 @@ func TestSweepBelievesNoStore(t *testing.T) {
 				s.at(days)
 			}
 			c.lie(s)
-			if gone := s.at(90); gone != c.gone || !strings.Contains(s.told, c.told) || (s.told == "") != (c.told == "") {
+			if gone := s.at(90); gone != c.gone || (s.told != "") != c.fails {
 				t.Errorf("removed %q, %s", gone, s.told)
+			}
+			if c.fails {
+				worded(t, s.told)
 			}
 			s.has(map[bool]string{true: "0 1 2 3", false: "1 2 3"}[c.gone == ""])
 		})

@@ -26,6 +26,7 @@ import (
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
+	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/reason"
 	"sluice/internal/store"
@@ -378,7 +379,7 @@ func TestOneBoxIsOneRead(t *testing.T) {
 	}
 	for _, name := range []string{"d", "other/b", "B!"} {
 		_, err := verb.StatusOf(t.Context(), later(w.open()), name)
-		says(t, err, fmt.Sprintf("no box %q", name))
+		fails(t, err, outcome.ExitUsage)
 	}
 	w.Delete(contract.StatusKey("b"))
 	if rows, err := verb.StatusOf(t.Context(), later(w.open()), "b"); err != nil || len(rows) != 1 ||

@@ -8,6 +8,9 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/verb"
+	"sluice/internal/outcome"
+	"sluice/internal/reason"
+	"sluice/test/golden"
 )
 
 // later returns a snapshot that has read nothing yet, under the same trust document.
@@ -29,19 +32,19 @@ func forget(ctx context.Context, o *repo.Snapshot, label contract.Label) error {
 
 // fromCanary plans to give edge on stable what canary has. It returns the version that would be promoted, or why none
 // would.
-func fromCanary(t *testing.T, o *repo.Snapshot, minAge *time.Duration) (_ contract.Version, skipped string, _ error) {
+func fromCanary(t *testing.T, o *repo.Snapshot, minAge *time.Duration) (contract.Version, verb.Skip, error) {
 	t.Helper()
 	plan, err := verb.Update{Source: verb.OtherChannel{Channel: "canary", MinAge: minAge}, Component: "edge",
 		Channel: "stable"}.Plan(t.Context(), later(o), verb.NoProgress{})
 	switch {
 	case err != nil:
-		return "", "", err
+		return "", verb.Skip{}, err
 	case len(plan.Steps)+len(plan.Skips) != 1:
 		t.Fatalf("it plans %+v, and skips %+v", plan.Steps, plan.Skips)
 	case len(plan.Skips) == 1:
-		return "", plan.Skips[0].Text, nil
+		return "", plan.Skips[0], nil
 	}
-	return plan.Steps[0].To, "", nil
+	return plan.Steps[0].To, verb.Skip{}, nil
 }
 
 // patient is a rollout whose timeout no test reaches.
@@ -61,4 +64,28 @@ func commit(t *testing.T, plan *verb.Plan, err error) verb.Result {
 		t.Fatal(err)
 	}
 	return result
+}
+
+// fails checks the exit status that an error leads to, and its wording.
+func fails(t *testing.T, err error, status int) {
+	t.Helper()
+	if got := outcome.Exit(err); got != status {
+		t.Errorf("exit status %d, want %d: %v", got, status, err)
+	}
+	worded(t, err)
+}
+
+// failsWith checks the code of an error, and its wording.
+func failsWith(t *testing.T, err error, code reason.Code) {
+	t.Helper()
+	if got := outcome.CodeOf(err); got != code {
+		t.Errorf("code %q, want %q: %v", got, code, err)
+	}
+	worded(t, err)
+}
+
+// worded compares with the golden file, whoever runs the test.
+func worded(t *testing.T, said any) {
+	t.Helper()
+	golden.Wording(t, said, repo.Actor(), "ACTOR")
 }

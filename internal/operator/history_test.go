@@ -90,7 +90,7 @@ func TestHistory(t *testing.T) {
 		t.Errorf("%+v, %v", own, err)
 	}
 	_, err = verb.BoxHistory(context.Background(), later(o), "box-9")
-	says(t, err, `"box-9"`)
+	fails(t, err, outcome.ExitUsage)
 	if elsewhere, err := verb.History(context.Background(), later(o), "", "canary"); err != nil || len(elsewhere) != 0 {
 		t.Errorf("%+v, %v", elsewhere, err)
 	}
@@ -272,7 +272,7 @@ func TestRollbackAgainWithData(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = o.Rollback(t.Context(), shown, repo.Rollback{To: "3", WithData: true}) // which boxes run
-	says(t, err, `there is no earlier release "3"`)
+	fails(t, err, outcome.ExitUsage)
 }
 
 func TestRollbackTo(t *testing.T) {
@@ -285,7 +285,7 @@ func TestRollbackTo(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = o.Rollback(context.Background(), shown, repo.Rollback{To: "v1.0"})
-	says(t, err, `did you mean "1.0"`)
+	fails(t, err, outcome.ExitUsage)
 	if p, err := o.Rollback(context.Background(), shown, repo.Rollback{To: "1.0"}); err != nil ||
 		history(p.Pointer) != "1.0" {
 		t.Errorf("%s, %v", history(p.Pointer), err)
@@ -309,11 +309,8 @@ func TestLastUpdate(t *testing.T) {
 		for _, s := range all {
 			got = append(got, string(s.Component))
 		}
-		if err != nil {
-			got = append(got, err.Error())
-		}
-		if slices.Sort(got); !strings.HasPrefix(strings.Join(got, " "), want) {
-			t.Errorf("%q, want %q", got, want)
+		if slices.Sort(got); err != nil || strings.Join(got, " ") != want {
+			t.Errorf("%q, want %q: %v", got, want, err)
 		}
 	}
 	undo := func(c contract.Component) {
@@ -322,7 +319,14 @@ func TestLastUpdate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	last("no-artifact: nothing was ever promoted")
+	none := func(code reason.Code) {
+		t.Helper()
+		all, err := later(o).LastUpdate(context.Background(), "stable")
+		if failsWith(t, err, code); len(all) > 0 {
+			t.Errorf("%+v", all)
+		}
+	}
+	none(reason.NoArtifact)
 	update("first", "1", "db", "edge", "hello")
 	update("alone", "2", "db")
 	last("db")
@@ -333,12 +337,12 @@ func TestLastUpdate(t *testing.T) {
 	if err = errors.Join(err, o.Store.Delete(context.Background(), hidden)); err != nil {
 		t.Fatal(err)
 	}
-	last("the pointer of hello on stable is not trusted")
+	none(reason.Replay)
 	put(t, o, hidden, object.Data)
 	undo("edge") // and then it is stopped: the rest is still to be undone
 	last("hello")
 	undo("hello")
-	last("no-artifact: the last update of channel stable, to 2 by")
+	none(reason.NoArtifact)
 }
 
 func TestFrom(t *testing.T) {
@@ -353,22 +357,23 @@ func TestFrom(t *testing.T) {
 		before func(t *testing.T, o *repo.Snapshot)
 		later  time.Duration
 		age    *time.Duration
-		want   string // "" if it is promoted
+		skip   verb.SkipCause
+		fails  bool
 	}{
-		"at once": {func(*testing.T, *repo.Snapshot) {}, 0, nil, ""},
-		"unripe":  {func(*testing.T, *repo.Snapshot) {}, 59 * time.Minute, &hour, "edge is 2 on canary only since"},
-		"ripe":    {func(*testing.T, *repo.Snapshot) {}, hour, &hour, ""},
+		"at once": {func(*testing.T, *repo.Snapshot) {}, 0, nil, 0, false},
+		"unripe":  {func(*testing.T, *repo.Snapshot) {}, 59 * time.Minute, &hour, verb.TooYoung, false},
+		"ripe":    {func(*testing.T, *repo.Snapshot) {}, hour, &hour, 0, false},
 		"ripe, but new to this machine": {func(t *testing.T, o *repo.Snapshot) {
 			if err := os.Remove(o.Home.Path(verb.CurrentFile)); err != nil {
 				t.Fatal(err)
 			}
-		}, hour, &hour, "edge is 2 on canary only since"},
+		}, hour, &hour, verb.TooYoung, false},
 		"expired": {func(t *testing.T, o *repo.Snapshot) {
 			life := 30 * time.Minute
 			if _, err := refresh(o, "edge", "canary", &life); err != nil {
 				t.Fatal(err)
 			}
-		}, hour, nil, "expired: "},
+		}, hour, nil, 0, true},
 		"an old pointer": {func(t *testing.T, o *repo.Snapshot) {
 			key := contract.PointerKey("edge", "canary", 1)
 			old, err := o.Store.Get(context.Background(), key, contract.MaxEnvelope, "")
@@ -377,30 +382,30 @@ func TestFrom(t *testing.T) {
 			}
 			canary(t, o, "3")
 			put(t, o, key, old.Data)
-		}, 0, nil, "the pointer of edge on canary is not trusted"},
-		"the same": {func(t *testing.T, o *repo.Snapshot) { must(t, o, "2") }, 0, nil, "edge is 2 on stable already"},
+		}, 0, nil, 0, true},
+		"the same": {func(t *testing.T, o *repo.Snapshot) { must(t, o, "2") }, 0, nil, verb.Unchanged, false},
 		"promoted again": {func(t *testing.T, o *repo.Snapshot) {
 			o.Now = func() time.Time { return time.Now().Add(50 * time.Minute) }
 			canary(t, o, "2")
-		}, hour, &hour, ""},
+		}, hour, &hour, 0, false},
 		"another one": {func(t *testing.T, o *repo.Snapshot) {
 			o.Now = func() time.Time { return time.Now().Add(50 * time.Minute) }
 			canary(t, o, "3")
-		}, hour, &hour, "edge is 3 on canary only since"},
+		}, hour, &hour, verb.TooYoung, false},
 		"rolled back here": {func(t *testing.T, o *repo.Snapshot) {
 			must(t, o, "1")
 			must(t, o, "2")
 			if _, err := back(o, "edge", "stable"); err != nil {
 				t.Fatal(err)
 			}
-		}, hour, &hour, "edge was rolled back from 2 on stable"},
+		}, hour, &hour, verb.RolledBack, false},
 		"by a person after that": {func(t *testing.T, o *repo.Snapshot) {
 			must(t, o, "1")
 			must(t, o, "2")
 			if _, err := back(o, "edge", "stable"); err != nil {
 				t.Fatal(err)
 			}
-		}, 0, nil, ""},
+		}, 0, nil, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := open(t, nil)
@@ -410,13 +415,14 @@ func TestFrom(t *testing.T) {
 			}
 			c.before(t, o)
 			o.Now = func() time.Time { return time.Now().Add(c.later) }
-			version, wait, err := fromCanary(t, o, c.age)
-			if err != nil {
-				wait = err.Error()
+			version, skip, err := fromCanary(t, o, c.age)
+			if skip.Cause != c.skip || (err != nil) != c.fails || (version == "") != (c.fails || c.skip != 0) {
+				t.Errorf("%s, %q, %v", version, skip.Text, err)
 			}
-			if !strings.HasPrefix(wait, c.want) || (wait == "") != (c.want == "") ||
-				(version == "") != (c.want != "") {
-				t.Errorf("%s, %q, %v", version, wait, err)
+			if c.fails {
+				worded(t, err)
+			} else if c.skip != 0 {
+				worded(t, skip.Text)
 			}
 		})
 	}
@@ -438,5 +444,5 @@ func TestHeartbeatsThatBreakOff(t *testing.T) {
 	ends(t, o, "box-1", "edge", "1", ended(must(t, o, "1"), outcome.Applied, ""))
 	o.Store = cutOff{o.Store}
 	_, err := verb.History(t.Context(), later(o), "edge", "")
-	says(t, err, "not all boxes are counted")
+	fails(t, err, outcome.ExitFailed)
 }

@@ -133,10 +133,8 @@ func TestPromoteAndRollback(t *testing.T) {
 		}
 		last = p
 	}
-	if _, err := back(o, "edge", "stable"); outcome.Exit(err) != outcome.ExitFailed ||
-		!strings.Contains(err.Error(), "no earlier release to go back to") {
-		t.Error(err)
-	}
+	_, err := back(o, "edge", "stable")
+	fails(t, err, outcome.ExitFailed)
 }
 
 // That a promote can't wait is said of this one only.
@@ -228,14 +226,14 @@ func TestLostAnswers(t *testing.T) {
 	for name, c := range map[string]struct {
 		do      func(*lossy, *repo.Snapshot) func(put) (string, error)
 		history string
-		err     string // part of it; "" for none
-		told    string
+		fails   bool
+		tells   bool
 	}{
-		"landed, answered as conflict by a retry": {landed(store.ErrConflict), "4 3 2 1", "", "already yours"},
-		"landed, connection lost":                 {landed(store.ErrTransient), "4 3 2 1", "", "already yours"},
-		"not written, connection lost":            {notWritten(store.ErrTransient), "3 2 1", "try again", ""},
-		"not written, denied":                     {notWritten(store.ErrDenied), "3 2 1", "denies", ""},
-		"not written, conflict out of nothing":    {notWritten(store.ErrConflict), "4 3 2 1", "", ""},
+		"landed, answered as conflict by a retry": {landed(store.ErrConflict), "4 3 2 1", false, true},
+		"landed, connection lost":                 {landed(store.ErrTransient), "4 3 2 1", false, true},
+		"not written, connection lost":            {notWritten(store.ErrTransient), "3 2 1", true, false},
+		"not written, denied":                     {notWritten(store.ErrDenied), "3 2 1", true, false},
+		"not written, conflict out of nothing":    {notWritten(store.ErrConflict), "4 3 2 1", false, false},
 		"somebody else was faster": {func(l *lossy, o *repo.Snapshot) func(put) (string, error) {
 			return func(put put) (string, error) {
 				if _, err := promote(as(o, "bob@example.com"), "edge", "stable",
@@ -244,7 +242,7 @@ func TestLostAnswers(t *testing.T) {
 				}
 				return put()
 			}
-		}, "5 3 2 1", "lost to bob@example.com, who made edge on stable 5 (promote)", ""},
+		}, "5 3 2 1", true, false},
 		"somebody else was faster, and the answer was lost": {func(l *lossy, o *repo.Snapshot) func(put) (string, error) {
 			return func(put put) (string, error) {
 				if _, err := back(as(o, "bob@example.com"), "edge", "stable"); err != nil {
@@ -253,7 +251,7 @@ func TestLostAnswers(t *testing.T) {
 				_, _ = put()
 				return "", store.ErrTransient
 			}
-		}, "2 1", "lost to bob@example.com, who made edge on stable 2 (rollback)", ""},
+		}, "2 1", true, false},
 		"landed, connection lost, and somebody else came after": {func(l *lossy, o *repo.Snapshot) func(put) (string, error) {
 			return func(put put) (string, error) {
 				if _, err := put(); err != nil {
@@ -265,7 +263,7 @@ func TestLostAnswers(t *testing.T) {
 				}
 				return "", store.ErrTransient
 			}
-		}, "5 4 3 2 1", "", "already yours; since then bob@example.com made it 5 (promote)"},
+		}, "5 4 3 2 1", false, true},
 		"refreshed meanwhile": {func(l *lossy, o *repo.Snapshot) func(put) (string, error) {
 			return func(put put) (string, error) {
 				if _, err := refresh(as(o, "cron@example.com"), "edge", "stable", &two); err != nil {
@@ -273,7 +271,7 @@ func TestLostAnswers(t *testing.T) {
 				}
 				return put()
 			}
-		}, "4 3 2 1", "", ""},
+		}, "4 3 2 1", false, false},
 		"landed, and can't be read back": {func(l *lossy, o *repo.Snapshot) func(put) (string, error) {
 			return func(put put) (string, error) {
 				if _, err := put(); err != nil {
@@ -282,7 +280,7 @@ func TestLostAnswers(t *testing.T) {
 				l.get = store.ErrTransient
 				return "", store.ErrTransient
 			}
-		}, "4 3 2 1", "can't tell", ""},
+		}, "4 3 2 1", true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := &lossy{}
@@ -296,17 +294,20 @@ func TestLostAnswers(t *testing.T) {
 			}
 			l.next = c.do(l, o)
 			p, err := promote(o, "edge", "stable", repo.Promotion{Release: release("4")})
-			if (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
-				t.Errorf("%v, want %q", err, c.err)
+			if (err != nil) != c.fails || (len(told) > 0) != c.tells {
+				t.Errorf("told %q, %v", told, err)
 			}
-			if got := strings.Join(told, "; "); !strings.Contains(got, c.told) || (got == "") != (c.told == "") {
-				t.Errorf("told %q", got)
+			if c.fails {
+				worded(t, err)
+			}
+			if c.tells {
+				worded(t, told)
 			}
 			now, err := later(o).Head(ctx, edge)
 			if err != nil || history(now.Pointer) != c.history {
 				t.Errorf("%q, want %q, %v", history(now.Pointer), c.history, err)
 			}
-			if c.err == "" && history(p) != c.history {
+			if !c.fails && history(p) != c.history {
 				t.Errorf("returned %q", history(p))
 			}
 			// The same once more makes no second entry.
@@ -421,9 +422,8 @@ func TestRefreshLeavesWhatOthersPromote(t *testing.T) {
 		}
 		return put()
 	}
-	if p, err := refresh(o, "edge", "stable", nil); err == nil || !strings.Contains(err.Error(), "only for it") {
-		t.Errorf("%s, %v", history(p), err)
-	}
+	_, err = refresh(o, "edge", "stable", nil)
+	fails(t, err, outcome.ExitConfig)
 }
 
 // A promote whose clock is behind the one before does not expire before it begins.
@@ -452,11 +452,8 @@ func TestTrustMovesBeforeAPromoteIsWritten(t *testing.T) {
 	if _, err := publish(o, handed(t, path, key)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := promote(o, "edge", "stable",
-		repo.Promotion{Release: release("1")}); outcome.Exit(err) != outcome.ExitConfig ||
-		!strings.Contains(err.Error(), "trust document 2 wants 2 keys") {
-		t.Errorf("%v", err)
-	}
+	_, err := promote(o, "edge", "stable", repo.Promotion{Release: release("1")})
+	fails(t, err, outcome.ExitConfig)
 	o.Keys = append(o.Keys, seeded(3))
 	if p, err := promote(o, "edge", "stable", repo.Promotion{Release: release("1")}); err != nil || p.Trust != 2 {
 		t.Errorf("document %d, %v", p.Trust, err)
@@ -468,7 +465,7 @@ func TestBellThatCannotBeRung(t *testing.T) {
 	o := open(t, nil)
 	o.Store = &cutting{o.Store, 2, false}
 	p, err := promote(o, "edge", "stable", repo.Promotion{Release: release("1")})
-	if err == nil || !strings.Contains(err.Error(), "within the hour") || history(p) != "1" {
+	if fails(t, err, outcome.ExitFailed); history(p) != "1" {
 		t.Errorf("%q, %v", history(p), err)
 	}
 }
@@ -538,21 +535,13 @@ func TestCeilings(t *testing.T) {
 		t.Errorf("nothing new: %v", err)
 	}
 	life := time.Hour
-	refused := func(err error, says string) {
-		t.Helper()
-		var e *outcome.Error
-		if !errors.As(err, &e) || e.Code != reason.UpgradeNeeded || !strings.Contains(err.Error(), says) ||
-			!strings.Contains(err.Error(), "old-1, old-2. ") {
-			t.Error(err)
-		}
-	}
 	_, err := promote(o, "edge", "stable", repo.Promotion{Release: release("2"), Life: &life})
-	refused(err, "pointer 1.2, which is needed because of payload.expires_at")
+	failsWith(t, err, reason.UpgradeNeeded)
 	_, err = promote(o, "edge", "stable", repo.Promotion{Release: release("2"),
 		Manifest: contract.Step{Major: 1, Minor: 3}})
-	refused(err, "manifest 1.3")
+	failsWith(t, err, reason.UpgradeNeeded)
 	_, err = refresh(o, "edge", "stable", &life)
-	refused(err, "pointer 1.2")
+	failsWith(t, err, reason.UpgradeNeeded)
 	if p, err := later(o).Head(ctx, edge); err != nil || history(p.Pointer) != "1" {
 		t.Errorf("%q, %v", history(p.Pointer), err)
 	}
@@ -569,10 +558,12 @@ func TestCeilings(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range rows {
-		if stuck := r.State == status.Unreadable && strings.HasPrefix(string(r.Reason),
-			"upgrade-needed: needs a newer sluice: the box reads pointer [1.1], but this is "+
-				"1.2"); stuck != (r.Label == "old-1" || r.Label == "old-2") {
+		stuck := r.State == status.Unreadable && r.Code() == reason.UpgradeNeeded
+		if stuck != (r.Label == "old-1" || r.Label == "old-2") {
 			t.Errorf("%s: %s, %s", r.Label, r.State, r.Reason)
+		}
+		if stuck {
+			worded(t, r.Reason)
 		}
 	}
 }
@@ -617,18 +608,18 @@ func TestStatusOfNewerDocuments(t *testing.T) {
 			if err != nil || len(rows) != 3 {
 				t.Fatalf("%+v, %v", rows, err)
 			}
-			if r := rows[0]; r.State != status.Unreadable || !strings.Contains(string(r.Reason), "needs a newer sluice") ||
-				!strings.Contains(string(r.Reason), "edge on stable, promoted at "+p.PromotedAt.String()) {
+			if r := rows[0]; r.State != status.Unreadable || r.Code() != reason.UpgradeNeeded ||
+				!strings.Contains(string(r.Reason), p.PromotedAt.String()) {
 				t.Errorf("%+v", r)
 			}
 			if r := rows[1]; r.State != status.Waiting {
 				t.Errorf("another channel: %+v", r)
 			}
-			if r := rows[2]; r.State != status.Unreadable || r.Label != "box-3" ||
-				!strings.Contains(string(r.Reason),
-					"needs a newer sluice: heartbeat 2.0: unsupported major (this sluice reads 1)") {
+			if r := rows[2]; r.State != status.Unreadable || r.Label != "box-3" || r.Code() != reason.UpgradeNeeded {
 				t.Errorf("%+v", r)
 			}
+			worded(t, rows[0].Reason)
+			worded(t, rows[2].Reason)
 			// Nor does anybody write over it.
 			if _, err := promote(o, "edge", "stable",
 				repo.Promotion{Release: release("2")}); outcome.Exit(err) != outcome.ExitDeferred {
@@ -643,10 +634,8 @@ func TestStatusOfNewerDocuments(t *testing.T) {
 	}
 	put(t, contract.PointerKey("edge", "canary", 2), trust.Sign(contract.PointerLadder, []byte(`{"new": 1}`),
 		key).Encode())
-	if _, err := promote(o, "edge", "canary", repo.Promotion{Release: release("2")}); err == nil ||
-		!strings.Contains(err.Error(), "also has a pointer of major 2") {
-		t.Error(err)
-	}
+	_, err = promote(o, "edge", "canary", repo.Promotion{Release: release("2")})
+	failsWith(t, err, reason.UpgradeNeeded)
 }
 
 func TestExpiriesAreTold(t *testing.T) {
@@ -659,8 +648,8 @@ func TestExpiriesAreTold(t *testing.T) {
 	}
 	beats(t, o, "box-1", "stable", contract.Spoken)
 	beats(t, o, "box-2", "stable", contract.Spoken)
-	for after, want := range map[time.Duration]string{0: "", life - status.ExpiryWarning - time.Hour: "",
-		life - status.ExpiryWarning + time.Hour: "expires in", life + time.Hour: "expired at"} {
+	for after, want := range map[time.Duration]int{0: 0, life - status.ExpiryWarning - time.Hour: 0,
+		life - status.ExpiryWarning + time.Hour: 1, life + time.Hour: 1} {
 		t.Run(after.String(), func(t *testing.T) {
 			now := p.PromotedAt.Add(after)
 			o.Now = func() time.Time { return now }
@@ -669,9 +658,11 @@ func TestExpiriesAreTold(t *testing.T) {
 				t.Fatal(err)
 			}
 			lines := status.Expiries(rows, o.Trust, now)
-			if (len(lines) == 1) != (want != "") || want != "" &&
-				(!strings.Contains(lines[0], want) || !strings.Contains(lines[0], "sluice refresh edge -channel stable")) {
+			if len(lines) != want {
 				t.Errorf("%q", lines)
+			}
+			for _, line := range lines {
+				worded(t, line)
 			}
 		})
 	}
@@ -760,9 +751,8 @@ func TestFollowOnePromote(t *testing.T) {
 	if err := ends(ctx, p); !errors.Is(err, verb.ErrSuperseded) {
 		t.Errorf("%v", err)
 	}
-	if _, err := o.Rollback(ctx, shown, repo.Rollback{}); err == nil || !strings.Contains(err.Error(), "lost to") {
-		t.Errorf("%v", err)
-	}
+	_, err = o.Rollback(ctx, shown, repo.Rollback{})
+	fails(t, err, outcome.ExitFailed)
 	if now, err := later(o).Head(ctx, edge); err != nil || !now.PromotedAt.Equal(other.PromotedAt.Time) {
 		t.Errorf("%v", err)
 	}
@@ -843,18 +833,18 @@ func TestFollowersOfANewComponent(t *testing.T) {
 func TestStatusAdvice(t *testing.T) {
 	report := []status.Row{{Label: "box-1"}}
 	for name, c := range map[string]struct {
-		before func(*repo.Snapshot) // nil: as `sluice init` leaves it
-		rows   []status.Row
-		want   string
+		before  func(*repo.Snapshot) // nil: as `sluice init` leaves it
+		rows    []status.Row
+		advises bool
 	}{
 		"all is well": {rows: report},
-		"no box":      {want: "No box has reported yet"},
+		"no box":      {advises: true},
 		"new boxes": {rows: []status.Row{{Label: "a", New: true}, {Label: "a", New: true}, {}},
-			want: "accepted yet: 1."},
-		"one trust key":  {rows: report, want: "no spare key", before: trusting(1, "a")},
-		"two, both used": {rows: report, want: "no spare key", before: trusting(2, "a", "b")},
+			advises: true},
+		"one trust key":  {rows: report, advises: true, before: trusting(1, "a")},
+		"two, both used": {rows: report, advises: true, before: trusting(2, "a", "b")},
 		"two of three":   {rows: report, before: trusting(2, "a", "b", "c")},
-		"recovery key": {rows: report, want: "The recovery key is still on this machine", before: func(o *repo.Snapshot) {
+		"recovery key": {rows: report, advises: true, before: func(o *repo.Snapshot) {
 			if err := os.WriteFile(o.Home.Recovery(), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -865,9 +855,12 @@ func TestStatusAdvice(t *testing.T) {
 			if c.before != nil {
 				c.before(o)
 			}
-			if got := strings.Join(verb.Advice(o, c.rows, false), "\n"); (got == "") != (c.want == "") ||
-				!strings.Contains(got, c.want) {
-				t.Errorf("%q, want %q", got, c.want)
+			got := verb.Advice(o, c.rows, false)
+			if (len(got) > 0) != c.advises {
+				t.Errorf("%q", got)
+			}
+			if c.advises {
+				worded(t, got)
 			}
 		})
 	}

@@ -144,9 +144,7 @@ func TestPublishSignsWhatWasLookedAt(t *testing.T) {
 			} else {
 				l.next = func(put func() (string, error)) (string, error) { evil(); return put() }
 			}
-			if err := p.Publish(ctx); err == nil || !strings.Contains(err.Error(), "read the list") {
-				t.Error(err)
-			}
+			fails(t, p.Publish(ctx), outcome.ExitFailed)
 			obj, err := o.Store.Get(ctx, contract.PointerKey("edge", "stable", 1), contract.MaxEnvelope, "")
 			if err != nil {
 				t.Fatal(err)
@@ -207,21 +205,19 @@ func TestATrustDocumentIsMade(t *testing.T) {
 		!d.Document.PromotedAt.After(o.Trust.Document.PromotedAt.Time) {
 		t.Fatalf("%+v", d.Document)
 	}
-	wants := func(err error, says string) {
+	refused := func(err error, status int) {
 		t.Helper()
-		if err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%v, want %q", err, says)
-		}
+		fails(t, err, status)
 		if set, err := newestTrust(ctx, o); err != nil || set.Number != 1 {
 			t.Errorf("the store has document %d, %v", set.Number, err)
 		}
 	}
 	_, err = publish(o, d, alice, bob)
-	wants(err, "none of the keys that trust document 1 names for trust documents")
+	refused(err, outcome.ExitFailed)
 	_, err = publish(o, handed(t, path, root, alice), alice, bob)
-	wants(err, "none of the keys that trust document 1 names for trust documents")
+	refused(err, outcome.ExitFailed)
 	_, err = publish(o, handed(t, path, key), alice)
-	wants(err, "Use -key to give the keys that sign it again")
+	refused(err, outcome.ExitConfig)
 	p, err := publish(o, handed(t, path, key), alice, bob)
 	if err != nil || len(p.Anew) != 1 || len(p.Skipped) != 0 {
 		t.Fatalf("%d anew, %q, %v", len(p.Anew), p.Skipped, err)
@@ -281,34 +277,26 @@ func TestATrustDocumentIsMade(t *testing.T) {
 	if _, err := draft(o, path); outcome.Exit(err) != outcome.ExitConfig {
 		t.Errorf("a file that is behind: %v", err)
 	}
-	if _, err := publish(o, other, alice); err == nil || !strings.Contains(err.Error(), "another trust document 2") {
-		t.Error(err)
-	}
+	_, err = publish(o, other, alice)
+	fails(t, err, outcome.ExitConfig)
 }
 
 func TestEditsThatMakeNoSense(t *testing.T) {
 	o := open(t, nil)
 	set := o.Trust
 	both := rotate.Families
-	for name, c := range map[string]struct {
-		change func(*contract.TrustPayload) error
-		says   string
-	}{
-		"a key that is there":     {rotate.AddKey(public(key), both), "already counts for pointer documents"},
-		"a key that is not there": {rotate.RemoveKey(trust.KeyID(public(seeded(9))), both), "is in none"},
-		"nobody left": {rotate.RemoveKey(trust.KeyID(public(key)), both),
-			"would need 1 signatures, but have 0 keys"},
-		"more than there are":  {rotate.Threshold(both, 2), "would need 2 signatures, but have 1 keys"},
-		"nobody needs to sign": {rotate.Threshold(both, 0), "at least one"},
-		"less than nobody":     {rotate.Threshold(both, -1), "at least one"},
+	for name, change := range map[string]func(*contract.TrustPayload) error{
+		"a key that is there":     rotate.AddKey(public(key), both),
+		"a key that is not there": rotate.RemoveKey(trust.KeyID(public(seeded(9))), both),
+		"nobody left":             rotate.RemoveKey(trust.KeyID(public(key)), both),
+		"more than there are":     rotate.Threshold(both, 2),
+		"nobody needs to sign":    rotate.Threshold(both, 0),
+		"less than nobody":        rotate.Threshold(both, -1),
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := rotate.NewDraft(set)
 			before := string(d.Document.Encode())
-			if err := rotate.Edit(context.Background(), later(o), &d, c.change); outcome.Exit(err) != outcome.ExitUsage ||
-				!strings.Contains(err.Error(), c.says) {
-				t.Error(err)
-			}
+			fails(t, rotate.Edit(context.Background(), later(o), &d, change), outcome.ExitUsage)
 			if len(set.Document.Payload.Keys) != 3 || string(rotate.NewDraft(set).Document.Encode()) != before {
 				t.Error("what was begun with has changed")
 			}
@@ -491,14 +479,9 @@ func TestAMissingLink(t *testing.T) {
 		"drafting":   func() error { _, err := draft(o, filepath.Join(t.TempDir(), "x")); return err }(),
 		"publishing": func() error { _, err := publish(o, rotate.NewDraft(o.Trust)); return err }(),
 	} {
-		if outcome.Exit(err) != outcome.ExitConfig || !strings.Contains(err.Error(), "trust document 3 is missing") {
-			t.Errorf("%s: %v", what, err)
-		}
+		t.Run(what, func(t *testing.T) { fails(t, err, outcome.ExitConfig) })
 	}
-	if err := verb.Renew(ctx, o.Store, o.Home, o.Home.Deployment); err == nil ||
-		!strings.Contains(err.Error(), "trust document 3 is missing") {
-		t.Error(err)
-	}
+	fails(t, verb.Renew(ctx, o.Store, o.Home, o.Home.Deployment), outcome.ExitConfig)
 }
 
 // A deployment that is made after rotations begins with the newest document.
@@ -533,9 +516,8 @@ func TestAcceptedBoxesOutliveTheirKey(t *testing.T) {
 	edited(t, o, path, rotate.AddKey(public(alice), rotate.Families),
 		rotate.RemoveKey(trust.KeyID(public(key)), rotate.Families))
 	d := handed(t, path, key, alice)
-	if _, err := prepare(o, d, key); err == nil || !strings.Contains(err.Error(), "would no longer count") {
-		t.Errorf("the removed key signs the list again: %v", err)
-	}
+	_, err := prepare(o, d, key) // the removed key would sign the list again
+	fails(t, err, outcome.ExitConfig)
 	p, err := publish(o, d, alice)
 	if err != nil {
 		t.Fatal(err)
@@ -578,9 +560,10 @@ func TestAcceptedBoxesOutliveTheirKey(t *testing.T) {
 	}
 	var told string
 	now.Notice = func(s string) { told = s }
-	if _, err := later(now).Rows(ctx); err != nil || !strings.Contains(told, "is not trusted") {
+	if _, err := later(now).Rows(ctx); err != nil || told == "" {
 		t.Errorf("%q, %v", told, err)
 	}
+	worded(t, told)
 	if err := verb.Accept(ctx, later(now), box(8)); err != nil {
 		t.Error(err)
 	}
@@ -672,10 +655,8 @@ func TestATrustDocumentFromTheFuture(t *testing.T) {
 	if err := d.Save(path); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := prepare(o, handed(t, path, key), key); outcome.Exit(err) != outcome.ExitConfig ||
-		!strings.Contains(err.Error(), "in the future") {
-		t.Errorf("%v", err)
-	}
+	_, err := prepare(o, handed(t, path, key), key)
+	fails(t, err, outcome.ExitConfig)
 }
 
 // The door of a shared bucket turns the box away too, and no other fleet's.

@@ -96,20 +96,22 @@ func TestRetries(t *testing.T) {
 		return s
 	}
 	for name, c := range map[string]struct {
-		after contract.Setup
-		want  string
+		after    contract.Setup
+		warnings int
 	}{
-		"it reads it":    {setup("hello.PORT=81"), "hello 2 has failed on a, c, and is tried again there"},
-		"it does not":    {setup("hello.OTHER=81"), ""},
-		"the same again": {setup("hello.PORT=80"), ""},
-		"of others":      {setup("other.PORT=81"), ""},
-		"only of one box": {contract.Setup{"": {"hello": "stable"}, "c": {"hello.PORT": "81"}},
-			"hello 2 has failed on c, and"},
+		"it reads it":     {setup("hello.PORT=81"), 1},
+		"it does not":     {setup("hello.OTHER=81"), 0},
+		"the same again":  {setup("hello.PORT=80"), 0},
+		"of others":       {setup("other.PORT=81"), 0},
+		"only of one box": {contract.Setup{"": {"hello": "stable"}, "c": {"hello.PORT": "81"}}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := forecast.Retries(t.Context(), later(o), "stable", setup(), c.after, rows)
-			if text := strings.Join(got, "\n"); (text == "") != (c.want == "") || !strings.HasPrefix(text, c.want) {
+			if len(got) != c.warnings {
 				t.Errorf("%q", got)
+			}
+			for _, warning := range got {
+				worded(t, warning)
 			}
 		})
 	}

@@ -29,14 +29,6 @@ func put(t *testing.T, o *repo.Snapshot, key string, data []byte) {
 	}
 }
 
-// says checks what an error says.
-func says(t *testing.T, err error, want string) {
-	t.Helper()
-	if err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%v, want %q", err, want)
-	}
-}
-
 // whole is a release with bytes.
 func whole(v contract.Version, bytes string) contract.Release {
 	r := release(v)
@@ -60,7 +52,7 @@ func TestPublishedTrustIsRemembered(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := repo.Open(context.Background(), o.Home, o.Store, alice)
-	says(t, err, "SOMEBODY ELSE WRITES")
+	failsWith(t, err, reason.Replay)
 }
 
 // A thief signs other bytes under a version that the operator knows, or hides them in the
@@ -84,7 +76,7 @@ func TestAStolenKeySignsOtherBytes(t *testing.T) {
 			p.PromotedAt = contract.At(p.PromotedAt.Add(1))
 			put(t, o, contract.PointerKey("edge", "stable", 1), trust.Sign(contract.PointerLadder, p.Encode(), key).Encode())
 			_, err := later(o).Head(context.Background(), edge)
-			says(t, err, "signed with other bytes")
+			failsWith(t, err, reason.Mutated)
 			edited(t, o, path, rotate.AddKey(public(alice), rotate.Families),
 				rotate.RemoveKey(trust.KeyID(public(key)), rotate.Families))
 			done, err := publish(o, handed(t, path, key, alice), alice)
@@ -147,7 +139,7 @@ func TestABoxKnowsBetter(t *testing.T) {
 	edited(t, other, path, rotate.AddKey(public(alice), rotate.Families),
 		rotate.RemoveKey(trust.KeyID(public(key)), rotate.Families))
 	_, err := prepare(other, handed(t, path, key, alice), alice)
-	says(t, err, "box box-1 has seen a newer promote")
+	failsWith(t, err, reason.Replay)
 }
 
 // A build server promotes with a time from the future. The operator does not go on from there.
@@ -169,7 +161,9 @@ func TestADelegatedKeyFromTheFuture(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = promote(o, "edge", "stable", repo.Promotion{Release: release("2")})
-	says(t, err, trust.KeyID(public(ci)))
+	if err == nil || !strings.Contains(err.Error(), trust.KeyID(public(ci))) {
+		t.Errorf("it does not name the key: %v", err)
+	}
 }
 
 // Whoever has an old deployment file can report as a box. That decides nothing.
@@ -213,10 +207,10 @@ func TestAForgottenBoxComesBack(t *testing.T) {
 		t.Errorf("it may be accepted: %v, %v", fresh, err)
 	}
 	rows, err := later(o).Rows(ctx)
-	if err != nil || len(rows) != 1 || rows[0].State != status.Unreadable ||
-		!strings.Contains(string(rows[0].Reason), "was forgotten") {
-		t.Errorf("%+v, %v", rows, err)
+	if err != nil || len(rows) != 1 || rows[0].State != status.Unreadable || rows[0].Code() != reason.Replay {
+		t.Fatalf("%+v, %v", rows, err)
 	}
+	worded(t, rows[0].Reason)
 }
 
 // The bucket's writer puts back the list from before a box was forgotten, and a colleague who has not looked since
@@ -255,7 +249,7 @@ func TestAColleagueBringsAForgottenBoxBack(t *testing.T) {
 	}
 	for range 2 { // it has the newer list in its home then
 		if got, told := accepted(o); !slices.Equal(got, []contract.Label{"box-2"}) ||
-			!strings.Contains(told, "run 'sluice forget box-1'") {
+			!strings.Contains(told, "sluice forget box-1") {
 			t.Errorf("%v; told %q", got, told)
 		}
 	}
@@ -308,7 +302,7 @@ func TestRubbishInTheBucket(t *testing.T) {
 	for _, data := range [][]byte{[]byte("{}"), first} {
 		put(t, o, contract.TrustKey(99), data)
 		_, err := repo.Open(context.Background(), o.Home, o.Store, key)
-		says(t, err, "SOMEBODY ELSE WRITES")
+		failsWith(t, err, reason.BadSignature)
 	}
 }
 

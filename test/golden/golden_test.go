@@ -93,10 +93,11 @@ func TestMasks(t *testing.T) {
 	for _, row := range []struct{ name, text, want string }{
 		{"folder", `"` + t.TempDir() + `/key": ` + t.TempDir() + ".", `"$TMP/key": $TMP.`},
 		{"port", "http://127.0.0.1:41234/a, localhost:443", "http://127.0.0.1:PORT/a, localhost:443"},
-		{"version", "0.2.20261225195553.g5fa6493.dirty0123abc 0.0.0-dev 1.2.3", "VERSION VERSION 1.2.3"},
+		{"version", "0.2.20261225195553.g5fa6493.dirty0123abc _0.0.0-dev_ 1.2.3", "VERSION _VERSION_ 1.2.3"},
 		{"id", "is 2026-12-25.1826.2wx7ts, " + rand.Text(), "is ID, ID"},
 		{"time", "2026-12-25T18:26:00Z, 2026-12-25 18:26 UTC, 18:26:00, 2026-12-25", "TIME, TIME, TIME, DATE"},
 		{"digest", strings.Repeat("a1", 32) + " E7620F1842B4E81F decade", "HEX HEX decade"},
+		{"fingerprint", "d8fdc4d0 05d827e3 4ed2b146 5fa7e9ee", "HEX"},
 		{"duration", "1m3.5s, 20ms, 3 boxes, s3", "DURATION, DURATION, 3 boxes, s3"},
 		{"given", "on my-host", "on HOST"},
 	} {

@@ -17,14 +17,14 @@ var variable = []struct {
 	mask string
 }{
 	{regexp.MustCompile(`\b(127\.0\.0\.1|localhost):\d{5}\b`), "$1:PORT"},
-	{regexp.MustCompile(`\b0\.0\.0-dev\b|\b\d+\.\d+\.\d{14}\.g[0-9a-f]{7}(\.dirty[0-9a-f]{7})?`), "VERSION"},
+	{regexp.MustCompile(`0\.0\.0-dev|\d+\.\d+\.\d{14}\.g[0-9a-f]{7}(\.dirty[0-9a-f]{7})?`), "VERSION"},
 	{regexp.MustCompile(`\b\d{4}-\d\d-\d\d\.\d{4,6}\.[0-9a-z]+\b`), "ID"},
 	{regexp.MustCompile(`\b\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d|( [+-]\d{4})? UTC)?`), "TIME"},
 	{regexp.MustCompile(`\b\d{4}-\d\d-\d\d\b`), "DATE"},
 	{regexp.MustCompile(`\b\d\d:\d\d:\d\d\b( UTC)?`), "TIME"},
 	{regexp.MustCompile(`\bage1[0-9a-z]{58}\b|\bRW[0-9A-Za-z+/]{54}`), "KEY"},
 	{regexp.MustCompile(`\b([A-Z2-7]{26}|[a-z2-7]{26})\b`), "ID"}, // of rand.Text
-	{regexp.MustCompile(`\b([0-9a-f]{12,}|[0-9A-F]{15,16})\b`), "HEX"},
+	{regexp.MustCompile(`\b([0-9a-f]{12,}|[0-9A-F]{15,16}|[0-9a-f]{8}( [0-9a-f]{8}){3})\b`), "HEX"},
 	{regexp.MustCompile(`\b(\d+(\.\d+)?(ns|µs|ms|s|m|h|d))+\b`), "DURATION"},
 }
 

@@ -5,17 +5,10 @@ import (
 	"encoding/pem"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
-)
 
-// says checks what an error says.
-func says(t *testing.T, err error, want string) {
-	t.Helper()
-	if err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%v, want %q", err, want)
-	}
-}
+	"sluice/test/golden"
+)
 
 // A key that was typed from paper has blank lines and indents.
 func TestATypedKey(t *testing.T) {
@@ -41,7 +34,7 @@ func TestEncryptedKey(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "a.key")
 	write(t, file, pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")}))
 	_, err := ReadPrivate(file)
-	says(t, err, "is encrypted")
+	golden.Wording(t, err)
 }
 
 func write(t *testing.T, path string, data []byte) {

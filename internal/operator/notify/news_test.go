@@ -13,6 +13,7 @@ import (
 	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/test/golden"
 )
 
 // A paperFleet has a clock, pointers and rows, and a notifier that restarts before each look.
@@ -110,11 +111,10 @@ func (f *paperFleet) hears(want ...string) {
 	}
 }
 
-func (f *paperFleet) reads(want string) {
+// reads compares the text of the first event of the last look.
+func (f *paperFleet) reads() {
 	f.t.Helper()
-	if got := f.last[0].Text; got != want {
-		f.t.Errorf("it says %q\nwant    %q", got, want)
-	}
+	golden.Verbatim(f.t, f.last[0].Text)
 }
 
 func (f *paperFleet) pass(d time.Duration) { f.now = f.now.Add(d) }
@@ -150,7 +150,7 @@ func TestNews(t *testing.T) {
 			f.sign("api", contract.ActionPromote, "2")
 			f.end("b3", "api", outcome.RolledBack, gate)
 			f.hears("failed b3")
-			f.reads("api 2 on channel beta failed on b3: gate: it did not come up")
+			f.reads()
 			f.hears()
 			f.end("b1", "api", outcome.Refused, "bad-bundle: x")
 			f.hears("failed b1 b3")
@@ -172,7 +172,7 @@ func TestNews(t *testing.T) {
 			f.sign("db", contract.ActionRollback, "1")
 			f.end("b2", "db", outcome.Applied, "")
 			f.hears("failed b2", "well")
-			f.reads("db 2 on channel beta failed on b2, and was rolled back to 1: gate: it did not come up")
+			f.reads()
 			f.hears()
 		},
 		"it is halted after it was told": func(f *paperFleet) {
@@ -189,7 +189,7 @@ func TestNews(t *testing.T) {
 			f.end("b2", "db", outcome.Applied, "")
 			f.sign("db", contract.ActionRollback, "1")
 			f.hears("rollback")
-			f.reads("db on channel beta was rolled back from 2 to 1 by ci(at)build")
+			f.reads()
 			f.hears()
 		},
 		"two releases fail and are replaced between two looks": func(f *paperFleet) {
@@ -201,7 +201,7 @@ func TestNews(t *testing.T) {
 			f.set("b3", "db", status.Rolling, "rolling")
 			f.end("b1", "db", outcome.Applied, "")
 			f.hears("failed b3", "failed b1")
-			f.reads("db 2 on channel beta failed on b3, and was replaced by 3: version-lie: x")
+			f.reads()
 		},
 		"a second try has worked": func(f *paperFleet) {
 			f.sign("db", contract.ActionPromote, "2")
@@ -265,7 +265,7 @@ func TestNews(t *testing.T) {
 			f.hears("failed b1")
 			f.set("b1", "api", status.RolledBack, gate+"; "+down)
 			f.hears("attention b1")
-			f.reads("Trouble with api on b1: down: api.service: it exited 3")
+			f.reads()
 		},
 		"a cause spreads": func(f *paperFleet) {
 			f.set("b1", "api", status.Down, down)
@@ -296,7 +296,7 @@ func TestNews(t *testing.T) {
 		"what is wrong with a whole box is one event": func(f *paperFleet) {
 			f.setBox("b4", status.Current, "clock: its clock is 2h ahead")
 			f.hears("attention b4")
-			f.reads("Trouble with api, db on b4: clock: its clock is 2h ahead")
+			f.reads()
 		},
 		"a trouble that lasts hides no other of its component": func(f *paperFleet) {
 			f.set("b1", "api", status.Current, "arm: x")
@@ -312,7 +312,7 @@ func TestNews(t *testing.T) {
 			f.setBox("b1", status.Silent, "silent: x")
 			f.setBox("b2", status.Silent, "silent: x")
 			f.hears("silent b1 b2")
-			f.reads("No heartbeat for 15 minutes from b1, b2")
+			f.reads()
 			f.setBox("b3", status.Silent, "silent: x")
 			f.hears()
 			f.setBox("b4", status.Silent, "silent: x")
@@ -339,7 +339,7 @@ func TestNews(t *testing.T) {
 				f.set("b1", "api", status.Down, down)
 				f.hears("attention b1")
 			}
-			f.reads("Trouble with api on b1: " + down + " (it flaps on b1: nothing more is told of that for 15m)")
+			f.reads()
 			f.set("b1", "api", status.Current, "")
 			f.hears()
 			f.set("b1", "api", status.Down, down)
@@ -429,7 +429,7 @@ func TestNews(t *testing.T) {
 			f.hears("attention b1")
 			f.lost = errors.New("s3.example.com answers 503")
 			f.hears("store-lost")
-			f.reads("The store is lost, so nothing is known of the boxes: s3(.)example(.)com answers 503")
+			f.reads()
 			f.pass(48 * time.Hour)
 			f.hears()
 			f.lost = nil
@@ -461,13 +461,12 @@ func TestNews(t *testing.T) {
 		"documents expire": func(f *paperFleet) {
 			f.pointers["db"].Payload.ExpiresAt = contract.At(time.Date(2026, 1, 3, 0, 0, 0, 0, time.UTC))
 			f.hears("expires the pointer of db on beta")
-			f.reads("the pointer of db on beta expires at 2026-01-03T00:00:00Z: boxes install nothing from it after that")
+			f.reads()
 			f.hears()
 			f.pointers["db"].Payload.ExpiresAt = contract.At(f.now.Add(2 * time.Hour * 24))
 			f.pointers["api"].Payload.ExpiresAt = contract.At(time.Date(2026, 1, 4, 0, 0, 0, 0, time.UTC))
 			f.look()
-			f.reads("2 documents expire soon, the first at 2026-01-04T00:00:00Z: the pointer of api on beta, " +
-				"the pointer of db on beta")
+			f.reads()
 			f.pointers["db"].Payload.ExpiresAt = contract.Time{}
 			f.hears()
 			f.pointers["api"].Payload.ExpiresAt = contract.Time{}
@@ -502,11 +501,11 @@ func TestManyBoxesMakeOneEvent(t *testing.T) {
 	}
 	f.hears("failed b1 b10 b100 b101 b102", "attention b1 b10 b100 b101 b102")
 	want := Event{Schema: contract.One, Event: EventAttention, At: contract.At(f.now), Do: "sluice why b1", Count: 400,
-		Text:  "Trouble with db on b1, b10, b100, b101, b102 and 395 more: looping: pid 0",
-		Names: f.last[0].Names, Component: "db", Reason: "looping: pid 0"}
+		Text: f.last[1].Text, Names: f.last[0].Names, Component: "db", Reason: "looping: pid 0"}
 	if !reflect.DeepEqual(f.last[1], want) {
 		t.Errorf("%+v", f.last[1])
 	}
+	golden.Verbatim(t, f.last[1].Text)
 }
 
 // What release a235723 has stored is not told again, and neither is what had ended before.

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -13,6 +14,7 @@ import (
 
 	"sluice/internal/consoleapi"
 	"sluice/internal/operator/upstream"
+	"sluice/internal/proxy"
 	"sluice/test/tinyproxy"
 )
 
@@ -35,7 +37,7 @@ func TestClientsTakeTheProxy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	proxy := tinyproxy.Start(t)
+	tiny := tinyproxy.Start(t)
 	for name, request := range map[string]func() error{
 		"a vendor's releases": func() error {
 			releases, err := upstream.OpenReleases(address, vendorKey)
@@ -59,13 +61,14 @@ func TestClientsTakeTheProxy(t *testing.T) {
 			return err
 		},
 	} {
-		tinyproxy.Setenv(t, "http_proxy="+proxy.URL(tinyproxy.Password))
-		before := proxy.Requests()
-		if err := request(); err != nil || proxy.Requests() == before {
-			t.Errorf("%s: %v, after %d requests to the proxy", name, err, proxy.Requests()-before)
+		tinyproxy.Setenv(t, "http_proxy="+tiny.URL(tinyproxy.Password))
+		before := tiny.Requests()
+		if err := request(); err != nil || tiny.Requests() == before {
+			t.Errorf("%s: %v, after %d requests to the proxy", name, err, tiny.Requests()-before)
 		}
-		tinyproxy.Setenv(t, "http_proxy="+proxy.Address)
-		if err := request(); err == nil || !strings.Contains(err.Error(), "wants a user and a password") {
+		tinyproxy.Setenv(t, "http_proxy="+tiny.Address)
+		var refusal *proxy.Error
+		if err := request(); !errors.As(err, &refusal) || !refusal.Misconfigured {
 			t.Errorf("%s, without a password: %v", name, err)
 		}
 	}

@@ -2,6 +2,7 @@ package status
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/store"
+	"sluice/test/golden"
 )
 
 func TestStates(t *testing.T) {
@@ -62,48 +64,48 @@ func TestStates(t *testing.T) {
 		"down": {runs("", contract.NodeLooping, contract.NodeDown, contract.NodeDown), p, 0, Down,
 			"down: 1: x; 2: x; looping: 0: x", true},
 		"down, much of it": {runs("", contract.NodeDown, contract.NodeDown, contract.NodeDown, contract.NodeDown,
-			contract.NodeDown), p, 0, Down, "down: 0: x; 1: x; 2: x; and 2 more", true},
+			contract.NodeDown), p, 0, Down, "down: 0: x; 1: x; 2: x; …", true},
 		"down, after it was rolled back": {stopped, p, 0, RolledBack, "gate: x; down: 0: x", true},
 		"waiting":                        {status{Running: "1"}, p, 0, Waiting, "unseen", false},
 		"its turn has not come": {status{Running: "1", Pending: "spread"}, p, 0, Waiting,
 			"spread", false},
 		"it is off": {status{Running: "1", Target: "1", Pending: "asked"}, p, 2 * time.Minute, Waiting,
-			"unseen: last seen 2m ago, has not heard of it", false},
+			"unseen: …", false},
 		"it spoke right after the promote, and the store's clock ticks in seconds": {status{Running: "1",
 			Pending: "store: x"}, p, time.Minute + 900*time.Millisecond, Waiting, "store: x", false},
 		"it is off since long": {status{Running: "1", Target: "1", Pending: "asked"}, &late, 14 * time.Minute, Behind,
-			"behind: last seen 14m ago, has not heard of it", true},
+			"behind: …", true},
 		"it still speaks of the promote before": {status{Running: "1", Pending: "soak: x", Result: &contract.Result{
 			Outcome: outcome.RolledBack, Reason: "soak: x; last lines"}}, p, 0, Waiting, "unseen", false},
 		"deferred": {status{Running: "1", Result: res(outcome.Deferred, "needs: x")}, p, 0, Waiting, "needs: x", false},
-		"rolling":  {roll("gating", "", 0, 0), p, 0, Rolling, "rolling: proving itself", false},
+		"rolling":  {roll("gating", "", 0, 0), p, 0, Rolling, "rolling: …", false},
 		"a service does not stop": {roll("converging", "service:a.service service:b.service", 0, 51*time.Second), p, 0,
-			Rolling, "rolling: installing, begun 51s ago, waits for a.service b.service", false},
+			Rolling, "rolling: …", false},
 		"and still does not": {roll("converging", "service:a.service", 0, time.Hour), p, 0, Rolling,
-			"slow: installing, begun 1h ago, waits for a.service", true},
+			"slow: …", true},
 		"a captured box": {roll("converging", "service:$(x).service service:a.service;x", 0, 51*time.Second), p, 0,
-			Rolling, "rolling: installing, begun 51s ago", false},
+			Rolling, "rolling: …", false},
 		"cut": {roll(contract.Cut, "gating", 0, time.Minute), p, 0, Rolling,
-			"cut: interrupted while proving itself, begun 1m ago", false},
+			"cut: …", false},
 		"cut, of an older box": {status{Journal: &contract.JournalBrief{Phase: contract.Cut, Node: "gating"}}, p, 0,
-			Rolling, "cut: interrupted while proving itself", false},
+			Rolling, "cut: …", false},
 		"nobody recovers it": {roll(contract.Cut, "gating", 0, 6*time.Minute), p, 0, Rolling,
-			"stuck: interrupted while proving itself, begun 6m ago", true},
+			"stuck: …", true},
 		"recovery has failed": {roll(contract.Cut, "reverting", 2, time.Minute), p, 0, Rolling,
-			"stuck: interrupted while going back, begun 1m ago", true},
+			"stuck: …", true},
 		"recovery is at work": {roll("reverting", "", 2, time.Minute), p, 0, Rolling,
-			"rolling: going back, begun 1m ago", false},
-		"held": {status{Running: "1", Held: true}, p, 0, Held, "held: the owner of this box has stopped updates", false},
+			"rolling: …", false},
+		"held": {status{Running: "1", Held: true}, p, 0, Held, "held: …", false},
 		"held, and ready": {status{Running: "1", Held: true, Result: res(outcome.Deferred, "held: x")}, p, 0, Held,
-			"held: the owner of this box has stopped updates, and 2 is ready", false},
+			"held: …", false},
 		"behind": {status{Running: "1"}, &old, 0, Behind, "behind", true},
 		"ahead": {status{Running: "3", Channel: "stable", Result: ahead}, p, 0, Ahead,
-			"ahead: it has seen a newer promote than the store shows", true},
+			"ahead: …", true},
 		"refused":     {status{Running: "1", Result: res(outcome.Refused, "mutated: x")}, p, 0, Refused, "mutated: x", true},
 		"rolled back": {status{Running: "1", Result: res(outcome.RolledBack, "gate: x")}, p, 0, RolledBack, "gate: x", true},
 		"rollback failed": {status{Running: "1", Result: res(outcome.RollbackFailed, "gate: x")}, p, 0, RollbackFailed,
 			"gate: x", true},
-		"silent":           {status{Running: "2"}, p, time.Hour, Silent, "silent: no heartbeat for 1h", true},
+		"silent":           {status{Running: "2"}, p, time.Hour, Silent, "silent: …", true},
 		"is to be removed": {status{Running: "1", Gone: true}, nil, 0, Waiting, "leaving", false},
 		"is to be removed, with old values": {status{Running: "1", Gone: true, Result: &contract.Result{
 			Unfit: res(outcome.RolledBack, "gate: x")}}, nil, 0, Waiting, "leaving", false},
@@ -114,8 +116,8 @@ func TestStates(t *testing.T) {
 		"is needed": {status{Running: "1", Gone: true, Pending: "leaving: web needs it"}, nil, 0, Waiting,
 			"leaving: web needs it", false},
 		"is to be removed, and held": {status{Running: "1", Gone: true, Held: true}, nil, 0, Held,
-			"held: the box's owner has stopped updates, so it is not removed", false},
-		"no pointer": {status{}, nil, 0, Waiting, "no-pointer: nothing is promoted on this channel", false},
+			"held: …", false},
+		"no pointer": {status{}, nil, 0, Waiting, "no-pointer: …", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.status.Channel == "" {
@@ -127,11 +129,22 @@ func TestStates(t *testing.T) {
 			}
 			got, reasons := o.describe()
 			why := reasons.Text()
-			if got != c.want || why != c.reason || (Row{State: got, Reason: why}).NeedsPerson() != c.wants {
+			if got != c.want || !reasonIs(t, why, c.reason) || (Row{State: got, Reason: why}).NeedsPerson() != c.wants {
 				t.Errorf("%s (%s)", got, why)
 			}
 		})
 	}
+}
+
+// reasonIs compares a reason. If want ends in "…", the rest is wording, which the golden file has.
+func reasonIs(t *testing.T, got, want reason.Text) bool {
+	t.Helper()
+	begin, worded := strings.CutSuffix(string(want), "…")
+	if !worded {
+		return got == want
+	}
+	golden.Verbatim(t, got)
+	return strings.HasPrefix(string(got), begin)
 }
 
 // A box that waits needs somebody after a while, unless it waits for its window.
@@ -156,30 +169,25 @@ func TestLate(t *testing.T) {
 // What the operator is told to do is what helps now.
 func TestAdvice(t *testing.T) {
 	for name, c := range map[string]struct {
-		row      Row
-		code, do string
+		row  Row
+		code reason.Code
 	}{
-		"a build that failed": {Row{State: RolledBack, Reason: "gate: x"}, "gate", reason.Gate.Entry().Do},
-		"neither build runs": {Row{State: RollbackFailed, Reason: "gate: x"}, "rollback-failed",
-			"look at the service on the box"},
+		"a build that failed": {Row{State: RolledBack, Reason: "gate: x"}, "gate"},
+		"neither build runs":  {Row{State: RollbackFailed, Reason: "gate: x"}, "rollback-failed"},
 		"an old build that failed": {Row{State: RolledBack, Reason: "gate: x", Target: "1", Pointer: &contract.Pointer{
 			Component: "edge", Channel: "stable",
-			Payload: contract.PointerPayload{Audit: []contract.Audit{{Action: contract.ActionRollback, From: "2"}}}}}, "gate",
-			`read its last log lines in the reason. If 1 can't read newer data, and its manifest has "data": run ` +
-				"'sluice rollback edge -channel stable -with-data'"},
-		"the operator can't read": {Row{State: Unreadable, Reason: UnreadableReason(store.ErrDenied)}, "store",
-			"look again. If this lasts, check your own connection to the store, and your credentials"},
-		"the operator sees an old pointer": {Row{State: Unreadable, Reason: "replay: x"}, "replay",
-			"what the reason says. If this lasts, find out who restored an old state of the store"},
-		"a unit is not armed": {Row{State: Current, Reason: "arm: x"}, "arm", "look at that unit on the box"},
+			Payload: contract.PointerPayload{Audit: []contract.Audit{{Action: contract.ActionRollback, From: "2"}}}}}, "gate"},
+		"the operator can't read":          {Row{State: Unreadable, Reason: UnreadableReason(store.ErrDenied)}, "store"},
+		"the operator sees an old pointer": {Row{State: Unreadable, Reason: "replay: x"}, "replay"},
+		"a unit is not armed":              {Row{State: Current, Reason: "arm: x"}, "arm"},
 		"a service does not stop": {Row{State: Rolling, Reason: "slow: converging", WaitsFor: []string{"a.service"}},
-			"slow", "if this lasts, run 'systemctl status a.service' on the box. If a service does not stop, end it with " +
-				"'systemctl kill -s KILL a.service'"},
+			"slow"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := c.row.Why().Do; got != c.do || string(c.row.Code()) != c.code {
-				t.Errorf("%s: %s", c.row.Code(), got)
+			if got := c.row.Code(); got != c.code {
+				t.Error(got)
 			}
+			golden.Verbatim(t, c.row.Why().Do)
 		})
 	}
 }
@@ -197,14 +205,11 @@ func TestClocks(t *testing.T) {
 		reason      reason.Text
 		wants       bool
 	}{
-		"right": {time.Minute, time.Minute, time.Minute, Current, "", false},
-		"ahead": {time.Minute, -month, time.Minute, Current,
-			"clock: its clock is 30d ahead", true},
-		"behind": {time.Minute, month, time.Minute, Current,
-			"clock: its clock is 30d behind", true},
-		"ahead, and silent": {time.Hour, -month, time.Hour, Silent, "silent: no heartbeat for 1h", true},
-		"ahead, in a store without one": {-1, -month, 0, Current,
-			"clock: its clock is 30d ahead", true},
+		"right":                         {time.Minute, time.Minute, time.Minute, Current, "", false},
+		"ahead":                         {time.Minute, -month, time.Minute, Current, "clock: …", true},
+		"behind":                        {time.Minute, month, time.Minute, Current, "clock: …", true},
+		"ahead, and silent":             {time.Hour, -month, time.Hour, Silent, "silent: …", true},
+		"ahead, in a store without one": {-1, -month, 0, Current, "clock: …", true},
 		"right, in a store without one": {-1, time.Minute, time.Minute, Current, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -214,7 +219,8 @@ func TestClocks(t *testing.T) {
 				b.Written = now.Add(-c.written)
 			}
 			r := newRow(b, "edge", contract.ComponentStatus{Channel: "stable", Running: "2"}, p, now)
-			if r.State != c.state || r.Reason != c.reason || r.AgeS != int64(c.age/time.Second) || r.NeedsPerson() != c.wants {
+			if r.State != c.state || !reasonIs(t, r.Reason, c.reason) || r.AgeS != int64(c.age/time.Second) ||
+				r.NeedsPerson() != c.wants {
 				t.Errorf("%+v", r)
 			}
 		})
@@ -228,7 +234,6 @@ func TestOldValuesAreNamed(t *testing.T) {
 		Payload: contract.PointerPayload{Schema: contract.One, Current: contract.Release{Version: "2"}}}
 	b := heartbeats.Heartbeat{Heartbeat: contract.Heartbeat{At: contract.At(now), Platform: "linux-amd64",
 		Speaks: contract.Spoken}}
-	const old = "values: it keeps its old values: gate: x"
 	for name, c := range map[string]struct {
 		outcome outcome.Outcome
 		reason  reason.Text
@@ -236,14 +241,14 @@ func TestOldValuesAreNamed(t *testing.T) {
 		state   State
 		want    reason.Text
 	}{
-		"all is well otherwise": {outcome.Applied, "", "2", Current, old},
-		"with a remark":         {outcome.Applied, "off: y", "2", Current, old + "; off: y"},
-		"of the build before":   {outcome.RolledBack, "soak: y", "1", RolledBack, "soak: y; " + old},
+		"all is well otherwise": {outcome.Applied, "", "2", Current, "values: …"},
+		"with a remark":         {outcome.Applied, "off: y", "2", Current, "values: …"},
+		"of the build before":   {outcome.RolledBack, "soak: y", "1", RolledBack, "soak: y; values: …"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRow(b, "edge", contract.ComponentStatus{Channel: "stable", Running: c.running, Result: &contract.Result{
 				Tuple: p.Tuple(), Outcome: c.outcome, Reason: c.reason, Unfit: &contract.Result{Reason: "gate: x"}}}, p, now)
-			if r.State != c.state || r.Reason != c.want || !r.NeedsPerson() {
+			if r.State != c.state || !reasonIs(t, r.Reason, c.want) || !r.NeedsPerson() {
 				t.Errorf("%+v", r)
 			}
 		})

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/test/golden"
 )
 
 // What boxes run is counted by channel, also for moments of the past, and a promote that failed there was never run.
@@ -36,7 +38,9 @@ func TestStreams(t *testing.T) {
 	}, now)
 	var said []string
 	for _, s := range streams {
-		said = append(said, fmt.Sprintf("%s %s moves=%v: %s", s.Channel, s.Release, s.Moves(), s.Tally))
+		said = append(said, fmt.Sprintf("%s %s moves=%v: %d/%d", s.Channel, s.Release, s.Moves(), s.Tally.Done,
+			len(s.Tally.Rows)))
+		golden.Verbatim(t, s.Tally.String())
 		for _, v := range s.Versions {
 			// 59 steps make 21 days.
 			said = append(said, fmt.Sprintf("%s: %d, 17d ago %d, 10d ago %d, 3d ago %d, now %d", v.Name, v.Boxes, v.Past[10],
@@ -44,8 +48,8 @@ func TestStreams(t *testing.T) {
 		}
 	}
 	want := []string{
-		"canary 3 moves=false: 1 of 1 boxes updated", "3: 1, 17d ago 0, 10d ago 0, 3d ago 0, now 1",
-		"stable 2 moves=true: 1 of 3 boxes updated, 1 rolled-back, 1 rolling",
+		"canary 3 moves=false: 1/1", "3: 1, 17d ago 0, 10d ago 0, 3d ago 0, now 1",
+		"stable 2 moves=true: 1/3",
 		"2: 1, 17d ago 0, 10d ago 0, 3d ago 0, now 1", "1: 2, 17d ago 2, 10d ago 2, 3d ago 3, now 2",
 	}
 	if days != 21 || !slices.Equal(said, want) {
@@ -59,16 +63,17 @@ func TestFind(t *testing.T) {
 		{Label: "shop-2", Component: "hello", Channel: "canary", Running: "1.5.0", State: RolledBack, Reason: "gate: no"},
 		{Label: "till-1", Component: "edge", Channel: "stable", Running: "3", State: Current}}
 	for words, want := range map[string]string{"": "shop-1 shop-2 till-1", "shop": "shop-1 shop-2", "shop-1": "shop-1",
-		"hello stable": "shop-1", "gate": "shop-2", "rolled-back": "shop-2", "1.5.0": "shop-1 shop-2", "1.5": "!",
-		"stabel": "!did you mean \"stable\"", "edge canary": "!no box is all of this"} {
-		found, err := Find(rows, strings.Fields(words))
-		got := strings.Join(labelsOf(found), " ")
-		if err != nil {
-			got = "!" + err.Error()
-		}
-		if got != want && (err == nil || !strings.Contains(got[1:], strings.TrimPrefix(want, "!"))) {
-			t.Errorf("%q: %s", words, got)
-		}
+		"hello stable": "shop-1", "gate": "shop-2", "rolled-back": "shop-2", "1.5.0": "shop-1 shop-2", "1.5": "",
+		"stabel": "", "edge canary": ""} {
+		t.Run(cmp.Or(words, "no words"), func(t *testing.T) {
+			found, err := Find(rows, strings.Fields(words))
+			if got := strings.Join(labelsOf(found), " "); got != want || (err != nil) != (want == "") {
+				t.Errorf("%s, %v", got, err)
+			}
+			if err != nil {
+				golden.Verbatim(t, err)
+			}
+		})
 	}
 }
 

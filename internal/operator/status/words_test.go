@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sluice/internal/contract"
+	"sluice/test/golden"
 )
 
 func release(v contract.Version) contract.Release {
@@ -24,13 +25,13 @@ func TestEveryStateIsExplained(t *testing.T) {
 
 // What `sluice update -wait` prints.
 func TestTallyInWords(t *testing.T) {
-	for want, states := range map[string][]State{
-		"0 of 0 boxes updated":                                   {},
-		"2 of 2 boxes updated":                                   {Current, Current},
-		"1 of 5 boxes updated, 2 rolling, 1 silent, 1 waiting":   {Waiting, Rolling, Current, Silent, Rolling},
-		"0 of 3 boxes updated, 1 held, 1 refused, 1 rolled-back": {RolledBack, Held, Refused},
+	for name, states := range map[string][]State{
+		"no box":    {},
+		"all done":  {Current, Current},
+		"under way": {Waiting, Rolling, Current, Silent, Rolling},
+		"none done": {RolledBack, Held, Refused},
 	} {
-		t.Run(want, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			var n Tally
 			for _, s := range states {
 				n.Rows = append(n.Rows, Row{State: s})
@@ -38,9 +39,7 @@ func TestTallyInWords(t *testing.T) {
 					n.Done++
 				}
 			}
-			if got := n.String(); got != want {
-				t.Error(got)
-			}
+			golden.Verbatim(t, n.String())
 		})
 	}
 }

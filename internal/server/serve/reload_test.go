@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/test/golden"
 )
 
 // A server whose certificate has expired says so: its log is where somebody looks when nobody can reach it.
@@ -32,9 +34,10 @@ func TestExpired(t *testing.T) {
 			var said bytes.Buffer
 			_, err = certified(cert, key, slog.New(slog.NewTextHandler(&said, nil)))
 			must(t, err)
-			if strings.Contains(said.String(), "has expired") != (life < 0) {
+			if strings.Contains(said.String(), "level=WARN") != (life < 0) {
 				t.Errorf("it says %q", said.String())
 			}
+			golden.Wording(t, said.String())
 		})
 	}
 }
