@@ -40,17 +40,17 @@ var (
 // Add returns the release of a plan with deltas from what most boxes run: with one, a box downloads what has
 // changed, and not the bundle. The plan is mirrored already, and the deltas are in the store, too, when Add returns.
 // Boxes do without them as well. So whatever goes wrong here, the operator is told, and the promote goes on.
-func Add(ctx context.Context, o *repo.Snapshot, shown repo.Head, p repo.Upload, rows []status.Row) contract.Release {
-	r := p.Release
+func Add(ctx context.Context, s *repo.Snapshot, head repo.Head, u repo.Upload, rows []status.Row) contract.Release {
+	r := u.Release
 	r.Artifacts = maps.Clone(r.Artifacts)
 	for _, platform := range slices.Sorted(maps.Keys(r.Artifacts)) {
 		a := r.Artifacts[platform]
 		known := a.Deltas // it is on another channel, too
-		if c := shown.Payload.Current.Artifacts[platform]; c.ManifestSHA256 == a.ManifestSHA256 {
+		if c := head.Payload.Current.Artifacts[platform]; c.ManifestSHA256 == a.ManifestSHA256 {
 			known = append(slices.Clone(known), c.Deltas...) // it is promoted again
 		}
 		a.Deltas = nil
-		for _, from := range bases(shown.Pointer, r.Version, rows) {
+		for _, from := range bases(head.Pointer, r.Version, rows) {
 			b, there := from.Artifacts[platform]
 			if !there || a.Size < minForDelta || b.ManifestSHA256 == a.ManifestSHA256 {
 				continue
@@ -64,18 +64,18 @@ func Add(ctx context.Context, o *repo.Snapshot, shown repo.Head, p repo.Upload, 
 			if len(r.Artifacts) > 1 {
 				on += fmt.Sprintf(" (%s)", platform)
 			}
-			d, err := makeDelta(ctx, o, p, platform, from.Version, b)
+			d, err := makeDelta(ctx, s, u, platform, from.Version, b)
 			switch {
 			case ctx.Err() != nil: // somebody has stopped the command: nothing is promoted
-				return p.Release
+				return u.Release
 			case err == nil:
 				a.Deltas = append(a.Deltas, d)
-				o.Notice(fmt.Sprintf("Boxes on %s download %s of %s %s, and not %s.", on, humanize.IBytes(uint64(d.Size)),
-					p.Component, r.Version, humanize.IBytes(uint64(a.Size))))
+				s.Notice(fmt.Sprintf("Boxes on %s download %s of %s %s, and not %s.", on, humanize.IBytes(uint64(d.Size)),
+					u.Component, r.Version, humanize.IBytes(uint64(a.Size))))
 			case errors.Is(err, errNoGain), errors.Is(err, errTooLarge):
-				o.Notice(fmt.Sprintf("Boxes on %s download the whole bundle of %s %s: %s.", on, p.Component, r.Version, err))
+				s.Notice(fmt.Sprintf("Boxes on %s download the whole bundle of %s %s: %s.", on, u.Component, r.Version, err))
 			default:
-				o.Notice(fmt.Sprintf("warning: boxes on %s download the whole bundle of %s %s: %s", on, p.Component,
+				s.Notice(fmt.Sprintf("warning: boxes on %s download the whole bundle of %s %s: %s", on, u.Component,
 					r.Version, err))
 			}
 		}
@@ -104,9 +104,9 @@ func bases(p contract.Pointer, next contract.Version, rows []status.Row) []contr
 }
 
 // makeDelta makes a delta from an earlier release, proves it, and puts it into the store.
-func makeDelta(ctx context.Context, o *repo.Snapshot, p repo.Upload, platform contract.Platform, from contract.Version,
+func makeDelta(ctx context.Context, s *repo.Snapshot, u repo.Upload, platform contract.Platform, from contract.Version,
 	old contract.Artifact) (d contract.Delta, _ error) {
-	a := p.Release.Artifacts[platform]
+	a := u.Release.Artifacts[platform]
 	if a.TarSize+old.TarSize > maxForDelta {
 		return d, errTooLarge
 	}
@@ -117,7 +117,7 @@ func makeDelta(ctx context.Context, o *repo.Snapshot, p repo.Upload, platform co
 	defer os.RemoveAll(dir)
 	was, is, proof := filepath.Join(dir, "old"), filepath.Join(dir, "new"), filepath.Join(dir, "proof")
 	if err := cmp.Or(os.Mkdir(was, 0o700), os.Mkdir(is, 0o700), os.Mkdir(proof, 0o700),
-		unpack(ctx, o, old, was), unpack(ctx, o, a, is)); err != nil {
+		unpack(ctx, s, old, was), unpack(ctx, s, a, is)); err != nil {
 		return d, err
 	}
 	file, err := os.Create(filepath.Join(dir, "delta"))
@@ -142,13 +142,13 @@ func makeDelta(ctx context.Context, o *repo.Snapshot, p repo.Upload, platform co
 		return d, err
 	}
 	d = contract.Delta{From: from, FromManifestSHA256: old.ManifestSHA256, Size: size, SHA256: digest,
-		Key: contract.BootstrapKey(p.Component, p.Release.Version, fmt.Sprintf("%s.%s.delta", platform, digest[:16]))}
-	return d, repo.MirrorFile(ctx, o.Store, file.Name(), a.By(d), func(int64) {})
+		Key: contract.BootstrapKey(u.Component, u.Release.Version, fmt.Sprintf("%s.%s.delta", platform, digest[:16]))}
+	return d, repo.MirrorFile(ctx, s.Store, file.Name(), a.By(d), func(int64) {})
 }
 
 // unpack unpacks a bundle of the store into an empty folder.
-func unpack(ctx context.Context, o *repo.Snapshot, a contract.Artifact, dir string) error {
-	body, err := o.Store.Open(ctx, a.Key, 0)
+func unpack(ctx context.Context, s *repo.Snapshot, a contract.Artifact, dir string) error {
+	body, err := s.Store.Open(ctx, a.Key, 0)
 	if err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func unpack(ctx context.Context, o *repo.Snapshot, a contract.Artifact, dir stri
 	_, err = bundle.UnpackAny(&durable.Disk{Scratch: true}, io.LimitReader(body, a.Size), dir, a)
 	if errors.Is(err, bundle.ErrBad) && !errors.Is(err, store.ErrTransient) {
 		err = outcome.Refuse(reason.DigestMismatch, "%q of %s is not what was signed: find out who writes there (%w)", a.Key,
-			o.Store, err)
+			s.Store, err)
 	}
 	return err
 }

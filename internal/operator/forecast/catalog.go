@@ -27,8 +27,8 @@ type catalog struct {
 	builds   map[buildKey]*build
 }
 
-func newCatalog(o *repo.Snapshot) *catalog {
-	return &catalog{Snapshot: o, local: map[string]string{}, pointers: map[contract.Target]*contract.Pointer{},
+func newCatalog(s *repo.Snapshot) *catalog {
+	return &catalog{Snapshot: s, local: map[string]string{}, pointers: map[contract.Target]*contract.Pointer{},
 		setups: map[contract.Version]contract.Setup{}, releases: map[contract.Digest]*impact.Build{},
 		builds: map[buildKey]*build{}}
 }
@@ -39,8 +39,8 @@ func (c *catalog) pointer(ctx context.Context, t contract.Target) *contract.Poin
 	if known || !t.Channel.Valid() {
 		return p
 	}
-	if shown, err := c.Head(ctx, t); err == nil && !shown.PromotedAt.IsZero() {
-		p = &shown.Pointer
+	if head, err := c.Head(ctx, t); err == nil && !head.PromotedAt.IsZero() {
+		p = &head.Pointer
 	}
 	c.pointers[t] = p
 	return p

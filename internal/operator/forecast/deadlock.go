@@ -42,7 +42,7 @@ func deadlock(a, b move) error {
 
 // CheckDeadlock returns an error if boxes could never take one of the plans, because it and another release could only
 // wait for each other. rows are those of all boxes.
-func CheckDeadlock(ctx context.Context, o *repo.Snapshot, plans []repo.Upload, ch contract.Channel,
+func CheckDeadlock(ctx context.Context, s *repo.Snapshot, plans []repo.Upload, ch contract.Channel,
 	rows []status.Row) error {
 	planned := func(c contract.Component, on contract.Channel) (repo.Upload, bool) {
 		for _, p := range plans {
@@ -53,7 +53,7 @@ func CheckDeadlock(ctx context.Context, o *repo.Snapshot, plans []repo.Upload, c
 		return repo.Upload{}, false
 	}
 	for _, p := range plans {
-		if err := checkCycle(ctx, o, p, ch, planned); err != nil {
+		if err := checkCycle(ctx, s, p, ch, planned); err != nil {
 			return err
 		}
 	}
@@ -67,7 +67,7 @@ func CheckDeadlock(ctx context.Context, o *repo.Snapshot, plans []repo.Upload, c
 			if is && v == plan.Release.Version {
 				return plan.Declares
 			}
-			return o.ManifestOf(ctx, r.Pointer, v)
+			return s.ManifestOf(ctx, r.Pointer, v)
 		}
 		return m
 	}
@@ -99,20 +99,20 @@ func CheckDeadlock(ctx context.Context, o *repo.Snapshot, plans []repo.Upload, c
 }
 
 // checkCycle returns an error if a release needs a component that needs it: a new box could install neither.
-func checkCycle(ctx context.Context, o *repo.Snapshot, p repo.Upload, ch contract.Channel,
+func checkCycle(ctx context.Context, s *repo.Snapshot, u repo.Upload, ch contract.Channel,
 	planned func(contract.Component, contract.Channel) (repo.Upload, bool)) error {
-	for _, name := range slices.Sorted(maps.Keys(p.Declares.Needs)) {
+	for _, name := range slices.Sorted(maps.Keys(u.Declares.Needs)) {
 		other, is := planned(name, ch)
 		if !is {
-			shown, err := o.Head(ctx, contract.Target{Component: name, Channel: ch})
-			if err != nil || shown.PromotedAt.IsZero() {
+			head, err := s.Head(ctx, contract.Target{Component: name, Channel: ch})
+			if err != nil || head.PromotedAt.IsZero() {
 				continue // it may be on another channel, or come later
 			}
-			other.Declares = o.ManifestOf(ctx, &shown.Pointer, shown.Payload.Current.Version)
+			other.Declares = s.ManifestOf(ctx, &head.Pointer, head.Payload.Current.Version)
 		}
-		if _, back := other.Declares.Needs[p.Component]; back {
+		if _, back := other.Declares.Needs[u.Component]; back {
 			return outcome.Refuse(reason.Needs, "%s %s needs %s, and %[3]s needs %[1]s: a new box could install neither. Let "+
-				"only one of them need the other", p.Component, p.Release.Version, name)
+				"only one of them need the other", u.Component, u.Release.Version, name)
 		}
 	}
 	return nil

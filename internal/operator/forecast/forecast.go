@@ -29,8 +29,8 @@ type Request struct {
 }
 
 // AddEffects adds to a proposal what its promote does to each box. rows are those of all boxes.
-func AddEffects(ctx context.Context, o *repo.Snapshot, p *Proposal, promote Request, rows []status.Row) {
-	f := &forecaster{catalog: newCatalog(o), Request: promote, proposal: p, hasData: map[contract.Label]bool{},
+func AddEffects(ctx context.Context, s *repo.Snapshot, p *Proposal, promote Request, rows []status.Row) {
+	f := &forecaster{catalog: newCatalog(s), Request: promote, proposal: p, hasData: map[contract.Label]bool{},
 		transitions: map[[2]*build]transition{}}
 	f.skipUnits = promote.Brief
 	if p.Data != nil {

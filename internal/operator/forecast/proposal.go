@@ -92,20 +92,20 @@ type DataLeft struct {
 
 // Propose says whom a release reaches in the place of what is shown. manifest is the newest version of a
 // manifest among its bundles. rows are those of all boxes.
-func Propose(ctx context.Context, o *repo.Snapshot, shown repo.Head, to contract.Release, manifest contract.Step,
+func Propose(ctx context.Context, s *repo.Snapshot, head repo.Head, to contract.Release, manifest contract.Step,
 	rows []status.Row) Proposal {
-	shown.Payload.WithData = nil
-	return propose(ctx, o, shown, to, manifest, rows)
+	head.Payload.WithData = nil
+	return propose(ctx, s, head, to, manifest, rows)
 }
 
 // propose is Propose for a promote that has what is left of shown in common with it.
-func propose(ctx context.Context, o *repo.Snapshot, shown repo.Head, to contract.Release, manifest contract.Step,
+func propose(ctx context.Context, s *repo.Snapshot, head repo.Head, to contract.Release, manifest contract.Step,
 	rows []status.Row) Proposal {
-	next := shown.Pointer
+	next := head.Pointer
 	next.Payload.Current = to
 	step, _ := next.Needs()
-	p := Proposal{Target: shown.Target(), From: shown.Payload.Current.Version, To: to.Version,
-		Followed: followed(ctx, o, shown.Component, rows)}
+	p := Proposal{Target: head.Target(), From: head.Payload.Current.Version, To: to.Version,
+		Followed: followed(ctx, s, head.Component, rows)}
 	p.Reaches = status.RoomFor(rows, p.Target)
 	for _, r := range rows {
 		if !r.Follows(p.Target) {
@@ -131,40 +131,40 @@ func propose(ctx context.Context, o *repo.Snapshot, shown repo.Head, to contract
 
 // ProposeRollback is Propose and Foresee for a release of the history. Going back has no spread. For brief, see
 // Forecast.
-func ProposeRollback(ctx context.Context, o *repo.Snapshot, shown repo.Head, r repo.Rollback, rows []status.Row,
+func ProposeRollback(ctx context.Context, s *repo.Snapshot, head repo.Head, r repo.Rollback, rows []status.Row,
 	brief bool) (Proposal, error) {
-	i, err := o.Earlier(ctx, shown.Pointer, r)
+	i, err := s.Earlier(ctx, head.Pointer, r)
 	if err != nil {
 		return Proposal{}, err
 	}
-	release := shown.Payload.Current
+	release := head.Payload.Current
 	if i >= 0 {
-		release = shown.Payload.History[i]
+		release = head.Payload.History[i]
 	}
-	forecast := Request{Upload: repo.Upload{Component: shown.Component, Release: release}, Urgent: r.Urgent, Brief: brief}
-	if shown.Component != layout.Box {
-		owns := o.ManifestOf(ctx, &shown.Pointer, release.Version).Data.Kept ||
-			o.ManifestOf(ctx, &shown.Pointer, shown.Payload.Current.Version).Data.Kept
+	forecast := Request{Upload: repo.Upload{Component: head.Component, Release: release}, Urgent: r.Urgent, Brief: brief}
+	if head.Component != layout.Box {
+		owns := s.ManifestOf(ctx, &head.Pointer, release.Version).Data.Kept ||
+			s.ManifestOf(ctx, &head.Pointer, head.Payload.Current.Version).Data.Kept
 		r.WithData = r.WithData && owns
-		shown.Payload.WithData = r.Leaves(shown.Payload, i)
-		p := propose(ctx, o, shown, release, contract.One, rows)
+		head.Payload.WithData = r.Leaves(head.Payload, i)
+		p := propose(ctx, s, head, release, contract.One, rows)
 		p.Spread = 0
 		if owns {
-			p.Data = dataLeft(p.Boxes(), r.To, o.Now())
+			p.Data = dataLeft(p.Boxes(), r.To, s.Now())
 			p.Data.Returns = r.WithData
 		}
 		p.Warnings = failedBefore(p)
-		forecast.WithData = shown.Payload.WithData
-		AddEffects(ctx, o, &p, forecast, rows)
+		forecast.WithData = head.Payload.WithData
+		AddEffects(ctx, s, &p, forecast, rows)
 		return p, nil
 	}
-	p := Propose(ctx, o, shown, release, contract.One, rows)
+	p := Propose(ctx, s, head, release, contract.One, rows)
 	p.Spread = 0
-	before, _, err := o.SetupOf(ctx, shown.Payload.Current)
+	before, _, err := s.SetupOf(ctx, head.Payload.Current)
 	if err != nil {
 		return p, err
 	}
-	after, _, err := o.SetupOf(ctx, release)
+	after, _, err := s.SetupOf(ctx, release)
 	if err != nil {
 		return p, err
 	}
@@ -172,9 +172,9 @@ func ProposeRollback(ctx context.Context, o *repo.Snapshot, shown repo.Head, r r
 	p.Rolls = status.Rolls(before, after)
 	p.RevertedSecrets = setups.Reverted(p.Channel, before, after)
 	p.Warnings = slices.Concat(setups.RevertedWarnings(p.RevertedSecrets), failedBefore(p),
-		Retries(ctx, o, p.Channel, before, after, rows))
+		Retries(ctx, s, p.Channel, before, after, rows))
 	forecast.Setup = after
-	AddEffects(ctx, o, &p, forecast, rows)
+	AddEffects(ctx, s, &p, forecast, rows)
 	return p, nil
 }
 
@@ -239,18 +239,18 @@ func (p Proposal) CanHalt(haltAfter int) error {
 
 // followed returns the channels of a component that boxes follow. As long as none follows it, those count
 // that will be enrolled.
-func followed(ctx context.Context, o *repo.Snapshot, c contract.Component, rows []status.Row) []contract.Channel {
+func followed(ctx context.Context, s *repo.Snapshot, c contract.Component, rows []status.Row) []contract.Channel {
 	found := map[contract.Channel]bool{}
 	for _, r := range rows {
 		if ch := contract.Channel(r.Channel); r.Component == string(c) && ch.Valid() {
 			found[ch] = true
 		}
 	}
-	kind := o.Home.Deployment.Components[layout.Box]
+	kind := s.Home.Deployment.Components[layout.Box]
 	if len(found) == 0 && c == layout.Box {
 		found[kind] = true
 	} else if len(found) == 0 {
-		setup, _, _, err := o.Setup(ctx, kind)
+		setup, _, _, err := s.Setup(ctx, kind)
 		ch := setup.For("").Components()[c]
 		if c == layout.Pipeline {
 			ch = cmp.Or(ch, "stable")

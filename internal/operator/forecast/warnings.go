@@ -69,7 +69,7 @@ func (f *forecaster) withFailedValues() (warnings []string) {
 
 // Retries returns a line for each release that has failed on boxes, and that they try again because a setup of a
 // channel of component box gives it other values: those may have been what was wrong. rows are those of all boxes.
-func Retries(ctx context.Context, o *repo.Snapshot, ch contract.Channel, before, after contract.Setup,
+func Retries(ctx context.Context, s *repo.Snapshot, ch contract.Channel, before, after contract.Setup,
 	rows []status.Row) (out []string) {
 	failed := map[contract.Target][]status.Row{}
 	for _, r := range rows {
@@ -77,7 +77,7 @@ func Retries(ctx context.Context, o *repo.Snapshot, ch contract.Channel, before,
 		if r.Kind != ch || r.State != status.RolledBack && r.State != status.RollbackFailed || r.Pointer == nil {
 			continue
 		}
-		m, _ := o.Manifest(ctx, r.Pointer.Payload.Current) // without one, no value is read
+		m, _ := s.Manifest(ctx, r.Pointer.Payload.Current) // without one, no value is read
 		_, was, _ := m.Environment(before.For(label).Values(c))
 		_, is, wrong := m.Environment(after.For(label).Values(c))
 		if wrong == nil && was != is {

@@ -33,15 +33,15 @@ const (
 // A box installs only what a pointer names, current or earlier, so nobody misses them. Which pointers there are
 // and how old a release is, the store alone can't say: a pointer that this machine has seen must still be there,
 // and the age is what this machine remembers. Without a home there is no memory, and nothing is removed.
-func Collect(ctx context.Context, o *repo.Snapshot) (removed []string, _ error) {
-	if o.Home.Dir == "" {
+func Collect(ctx context.Context, s *repo.Snapshot) (removed []string, _ error) {
+	if s.Home.Dir == "" {
 		return nil, nil
 	}
-	named, err := namedReleases(ctx, o)
+	named, err := namedReleases(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := o.Store.List(ctx, contract.BundlesPrefix)
+	keys, err := s.Store.List(ctx, contract.BundlesPrefix)
 	if err != nil {
 		return nil, err
 	}
@@ -52,41 +52,41 @@ func Collect(ctx context.Context, o *repo.Snapshot) (removed []string, _ error) 
 			bundles[releaseOf(c, v)] = append(bundles[releaseOf(c, v)], key)
 		}
 	}
-	last, err := o.Home.Ages(UnnamedFile)
+	last, err := s.Home.Ages(UnnamedFile)
 	if err != nil {
 		return nil, err
 	}
-	next := profile.Aged(last, slices.Collect(maps.Keys(bundles)), contract.At(o.Now()))
+	next := profile.Aged(last, slices.Collect(maps.Keys(bundles)), contract.At(s.Now()))
 	var errs []error
 	for _, release := range slices.Sorted(maps.Keys(bundles)) {
 		if next.At.Sub(next.Since[release].Time) < keepUnnamed {
 			continue
 		}
-		gone, err := remove(ctx, o, release, bundles[release])
+		gone, err := remove(ctx, s, release, bundles[release])
 		if errs = append(errs, err); gone {
 			removed = append(removed, strings.Replace(release, "/", " ", 1))
 			delete(next.Since, release)
 		}
 	}
-	return removed, errors.Join(append(errs, userfile.Disk.WriteFile(o.Home.Path(UnnamedFile), next.Encode(), 0o600))...)
+	return removed, errors.Join(append(errs, userfile.Disk.WriteFile(s.Home.Path(UnnamedFile), next.Encode(), 0o600))...)
 }
 
 func releaseOf(c contract.Component, v contract.Version) string { return string(c) + "/" + string(v) }
 
 // namedReleases returns the releases that boxes can install. If it can't read one of the pointers, or one is missing
 // that this machine has seen, that is an error.
-func namedReleases(ctx context.Context, o *repo.Snapshot) (map[string]bool, error) {
-	targets, err := o.KnownTargets(ctx)
+func namedReleases(ctx context.Context, s *repo.Snapshot) (map[string]bool, error) {
+	targets, err := s.KnownTargets(ctx)
 	if err != nil {
 		return nil, err
 	}
 	out := map[string]bool{}
 	for _, t := range targets {
-		if err := o.CheckMajor(ctx, t); err != nil {
+		if err := s.CheckMajor(ctx, t); err != nil {
 			return nil, err
 		}
 	}
-	all, errs := o.Heads(ctx, targets...)
+	all, errs := s.Heads(ctx, targets...)
 	if err := cmp.Or(errs...); err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func namedReleases(ctx context.Context, o *repo.Snapshot) (map[string]bool, erro
 // remove removes the bundles of a release. Somebody may promote it at the same moment: he looks whether they
 // are still there once his pointer is written (Plan.Keep), and this looks for a pointer once they are gone. So
 // one of the two always notices, and puts them back.
-func remove(ctx context.Context, o *repo.Snapshot, release string, keys []string) (gone bool, err error) {
+func remove(ctx context.Context, s *repo.Snapshot, release string, keys []string) (gone bool, err error) {
 	copies := map[string]*os.File{}
 	defer func() {
 		for _, f := range copies {
@@ -114,15 +114,15 @@ func remove(ctx context.Context, o *repo.Snapshot, release string, keys []string
 			return false, err
 		}
 		copies[key] = f
-		if err := errors.Join(os.Remove(f.Name()), copyAside(ctx, o, key, f)); err != nil { // it goes when it is closed
+		if err := errors.Join(os.Remove(f.Name()), copyAside(ctx, s, key, f)); err != nil { // it goes when it is closed
 			return false, err
 		}
 	}
 	ctx = context.WithoutCancel(ctx) // ^C must not come between
 	for _, key := range keys {
-		err = errors.Join(err, o.Store.Delete(ctx, key))
+		err = errors.Join(err, s.Store.Delete(ctx, key))
 	}
-	named, nerr := namedReleases(ctx, o.Under(o.Trust)) // as it is now
+	named, nerr := namedReleases(ctx, s.Under(s.Trust)) // as it is now
 	if err == nil && nerr == nil && !named[release] {
 		return true, nil
 	}
@@ -133,7 +133,7 @@ func remove(ctx context.Context, o *repo.Snapshot, release string, keys []string
 			_, serr = f.Seek(0, io.SeekStart)
 		}
 		if serr == nil {
-			_, serr = o.Store.Put(ctx, key, f, size, store.Condition{IfNone: true})
+			_, serr = s.Store.Put(ctx, key, f, size, store.Condition{IfNone: true})
 		}
 		if !errors.Is(serr, store.ErrConflict) { // somebody else was faster
 			err = errors.Join(err, serr)
@@ -143,20 +143,20 @@ func remove(ctx context.Context, o *repo.Snapshot, release string, keys []string
 }
 
 // copyAside copies a bundle to a file, and its digest to where it stays.
-func copyAside(ctx context.Context, o *repo.Snapshot, key string, f *os.File) error {
-	body, err := o.Store.Open(ctx, key, 0)
+func copyAside(ctx context.Context, s *repo.Snapshot, key string, f *os.File) error {
+	body, err := s.Store.Open(ctx, key, 0)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
 	digest, size, err := contract.SumOf(io.TeeReader(io.LimitReader(body, repo.MaxAsset+1), f))
 	if err == nil && size > repo.MaxAsset {
-		err = fmt.Errorf("%q of %s: %w", key, o.Store, store.ErrTooLarge)
+		err = fmt.Errorf("%q of %s: %w", key, s.Store, store.ErrTooLarge)
 	}
 	if err != nil {
 		return err
 	}
-	_, err = store.PutBytes(ctx, o.Store, key+repo.DigestSuffix, fmt.Appendf(nil, "%s  %s\n", digest, path.Base(key)),
+	_, err = store.PutBytes(ctx, s.Store, key+repo.DigestSuffix, fmt.Appendf(nil, "%s  %s\n", digest, path.Base(key)),
 		store.Condition{IfNone: true})
 	if errors.Is(err, store.ErrConflict) { // it was removed before
 		return nil

@@ -83,55 +83,55 @@ func reread[T any](ctx context.Context, s store.Store, e store.Entry, limit int6
 }
 
 // recall returns the last looks under the same conditions.
-func (m *Cache) recall(under string) cacheContent {
-	h := m.Home
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.under == under {
-		return m.looks
+func (c *Cache) recall(under string) cacheContent {
+	h := c.Home
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.under == under {
+		return c.looks
 	}
-	m.under, m.looks, m.unkept = under, cacheContent{}, 0
+	c.under, c.looks, c.unkept = under, cacheContent{}, 0
 	if h.Dir == "" {
-		return m.looks
+		return c.looks
 	}
 	data, err := durable.ReadFile(h.Path(CacheFile), maxCache)
 	size := len(data) - sha256.Size
 	if err != nil || size < 0 {
-		return m.looks
+		return c.looks
 	}
-	seal := m.seal(under)
+	seal := c.seal(under)
 	seal.Write(data[:size])
 	if !hmac.Equal(data[size:], seal.Sum(nil)) {
-		return m.looks
+		return c.looks
 	}
 	if kept, err := decodeCache(data[:size]); err == nil {
-		m.looks = kept
+		c.looks = kept
 	}
-	return m.looks
+	return c.looks
 }
 
 // keep remembers looks, of which some are new.
-func (m *Cache) keep(ctx context.Context, under string, all cacheContent, fresh int) {
-	h := m.Home
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.under != under {
+func (c *Cache) keep(ctx context.Context, under string, all cacheContent, fresh int) {
+	h := c.Home
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.under != under {
 		return
 	}
-	if m.looks, m.unkept = all, m.unkept+fresh; h.Dir != "" && m.unkept > len(all.Boxes)/rewriteAfter {
-		m.unkept = 0 // also if it can't be written: the next look would not fare better
-		if m.Background == nil {
-			m.write(ctx, under, all)
+	if c.looks, c.unkept = all, c.unkept+fresh; h.Dir != "" && c.unkept > len(all.Boxes)/rewriteAfter {
+		c.unkept = 0 // also if it can't be written: the next look would not fare better
+		if c.Background == nil {
+			c.write(ctx, under, all)
 			return
 		}
-		m.Background(func() { m.write(ctx, under, all) })
+		c.Background(func() { c.write(ctx, under, all) })
 	}
 }
 
 // write writes CacheFile. It does not matter if it can't: the disk may be full, or only there to read.
-func (m *Cache) write(ctx context.Context, under string, all cacheContent) {
-	h := m.Home
-	data, err := all.encode(m.seal(under))
+func (c *Cache) write(ctx context.Context, under string, all cacheContent) {
+	h := c.Home
+	data, err := all.encode(c.seal(under))
 	if err != nil {
 		return
 	}
@@ -154,12 +154,12 @@ type keptBox struct {
 
 // encode returns looks as they are written, with their seal at the end. gob holds a whole value in memory, so each box
 // is one. Most boxes speak what the one before them does, and that would take half of the time: it is written once.
-func (l cacheContent) encode(seal hash.Hash) ([]byte, error) {
-	data := bytes.NewBuffer(make([]byte, 0, (1+len(l.Boxes))*usualSize))
+func (content cacheContent) encode(seal hash.Hash) ([]byte, error) {
+	data := bytes.NewBuffer(make([]byte, 0, (1+len(content.Boxes))*usualSize))
 	out := gob.NewEncoder(data)
-	err := out.Encode(l.Listed)
+	err := out.Encode(content.Listed)
 	var last contract.Speaks
-	for label, b := range l.Boxes {
+	for label, b := range content.Boxes {
 		if err != nil {
 			break
 		}
@@ -197,8 +197,8 @@ func decodeCache(data []byte) (cacheContent, error) {
 
 // seal proves that this deployment's operators have written looks, and under which conditions. So a file that is
 // damaged, of another deployment, or from somebody who can only write there counts for nothing.
-func (m *Cache) seal(under string) hash.Hash {
-	mac := hmac.New(sha256.New, m.Home.Deployment.Enrolment)
+func (c *Cache) seal(under string) hash.Hash {
+	mac := hmac.New(sha256.New, c.Home.Deployment.Enrolment)
 	mac.Write([]byte("looks " + under + "\x00"))
 	return mac
 }

@@ -76,9 +76,9 @@ type Reader struct {
 type rosterFunc func(context.Context) (Roster, error)
 
 // All returns the heartbeats of all boxes. It reads those that were written since the last time.
-func (o Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, error) {
-	under := o.conditions()
-	answers, h, listed, err := o.readAll(ctx, accepted)
+func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, error) {
+	under := r.conditions()
+	answers, h, listed, err := r.readAll(ctx, accepted)
 	if err != nil {
 		return nil, err
 	}
@@ -101,8 +101,8 @@ func (o Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 			beats = append(beats, a.beat)
 		}
 	}
-	o.keepNewBoxes(h.before, all)
-	o.Cache.keep(ctx, under, all, fresh)
+	r.keepNewBoxes(h.before, all)
+	r.Cache.keep(ctx, under, all, fresh)
 	for label, box := range listed.Payload.Boxes {
 		if !there[label] {
 			beats = append(beats, Heartbeat{Box: label, Accepted: box, Err: ErrSilent})
@@ -113,7 +113,7 @@ func (o Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 
 // keepNewBoxes copies the keys of the boxes that nobody has accepted to the home, for a restore, if there are others
 // than at the last look.
-func (o Reader) keepNewBoxes(before, now cacheContent) {
+func (r Reader) keepNewBoxes(before, now cacheContent) {
 	keys, changed := map[contract.Label]contract.BoxKeys{}, false
 	for label, box := range now.Boxes {
 		if box.Keys.ETag != "" {
@@ -124,13 +124,13 @@ func (o Reader) keepNewBoxes(before, now cacheContent) {
 	if !changed {
 		return
 	}
-	if err := o.Cache.Home.KeepNewBoxes(o.Trust.Document, keys); err != nil {
-		o.Notice(fmt.Sprintf("warning: this machine can't remember the keys of new boxes: %s", err))
+	if err := r.Cache.Home.KeepNewBoxes(r.Trust.Document, keys); err != nil {
+		r.Notice(fmt.Sprintf("warning: this machine can't remember the keys of new boxes: %s", err))
 	}
 }
 
 // readAll reads heartbeats while the store still lists more of them.
-func (o Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*listedBeat, h verifier, listed Roster,
+func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*listedBeat, v verifier, listed Roster,
 	_ error) {
 	ctx, stop := context.WithCancelCause(ctx) // after the first error, nobody needs the rest
 	defer stop(nil)
@@ -139,7 +139,7 @@ func (o Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 	next, seen := make(chan *listedBeat, maxQueued), map[contract.Label]bool{}
 	all.Go(func() {
 		defer close(next)
-		err := o.Store.Entries(ctx, contract.StatusPrefix, func(e store.Entry) {
+		err := r.Store.Entries(ctx, contract.StatusPrefix, func(e store.Entry) {
 			label, ok := contract.ParseBoxKey(e.Key, contract.StatusPrefix)
 			switch {
 			case !ok:
@@ -157,9 +157,9 @@ func (o Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 		}
 	})
 	listed, err := accepted(ctx)
-	h = verifier{Reader: o, listed: listed.Boxes, before: o.Cache.recall(o.conditions())}
+	v = verifier{Reader: r, listed: listed.Boxes, before: r.Cache.recall(r.conditions())}
 	if err == nil {
-		err = h.enrolments(ctx)
+		err = v.enrolments(ctx)
 	}
 	if err != nil {
 		stop(err)
@@ -168,23 +168,23 @@ func (o Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 		all.Go(func() {
 			for a := range next {
 				if ctx.Err() == nil {
-					a.beat, a.now = h.verify(ctx, a.Entry)
+					a.beat, a.now = v.verify(ctx, a.Entry)
 				}
 			}
 		})
 	}
 	all.Wait()
 	if len(strange) > 0 { // a person could take such a name for a command
-		o.Notice(fmt.Sprintf("Strange objects in %s: %d, such as %q. No box has written them: find out who did, and "+
-			"remove them", o.Store, len(strange), strange[0]))
+		r.Notice(fmt.Sprintf("Strange objects in %s: %d, such as %q. No box has written them: find out who did, and "+
+			"remove them", r.Store, len(strange), strange[0]))
 	}
 	slices.SortFunc(answers, func(a, b *listedBeat) int { return cmp.Compare(a.Key, b.Key) }) // not every store does
-	return answers, h, listed, context.Cause(ctx)
+	return answers, v, listed, context.Cause(ctx)
 }
 
 // One reads the heartbeat of one box.
-func (o Reader) One(ctx context.Context, listed Roster, label contract.Label) Heartbeat {
-	h := verifier{Reader: o, listed: listed.Boxes}
+func (r Reader) One(ctx context.Context, listed Roster, label contract.Label) Heartbeat {
+	h := verifier{Reader: r, listed: listed.Boxes}
 	b, _ := h.verify(ctx, store.Entry{Key: contract.StatusKey(label)})
 	if box, there := listed.Payload.Boxes[label]; there && store.IsNotExist(b.Err) {
 		b.Accepted, b.Err = box, ErrSilent
@@ -193,43 +193,43 @@ func (o Reader) One(ctx context.Context, listed Roster, label contract.Label) He
 }
 
 // Keys returns the keys of an accepted box, or else those that it was enrolled with.
-func (o Reader) Keys(ctx context.Context, listed Roster, label contract.Label) (contract.BoxKeys, error) {
-	keys, err := (&verifier{Reader: o, listed: listed.Boxes}).keysOf(ctx, label)
+func (r Reader) Keys(ctx context.Context, listed Roster, label contract.Label) (contract.BoxKeys, error) {
+	keys, err := (&verifier{Reader: r, listed: listed.Boxes}).keysOf(ctx, label)
 	return keys.What, err
 }
 
 // LastRoster returns the ETag and the digest of the list of accepted boxes, as the cache has them.
-func (o Reader) LastRoster() Roster {
-	last := o.Cache.recall(o.conditions()).Listed
+func (r Reader) LastRoster() Roster {
+	last := r.Cache.recall(r.conditions()).Listed
 	return Roster{ETag: last.ETag, Sum: last.What}
 }
 
 // enrolments lists the enrolments, if many are known from the last look: then most need not be read again. A few are
 // read as fast.
-func (h *verifier) enrolments(ctx context.Context) error {
+func (v *verifier) enrolments(ctx context.Context) error {
 	fresh := 0
-	for label := range h.before.Boxes {
-		if _, accepted := h.listed.Payload.Boxes[label]; !accepted {
+	for label := range v.before.Boxes {
+		if _, accepted := v.listed.Payload.Boxes[label]; !accepted {
 			fresh++
 		}
 	}
 	if fresh <= parallel.Limit {
 		return nil
 	}
-	h.enrolled = map[contract.Label]store.Entry{}
-	return h.Store.Entries(ctx, contract.EnrolmentPrefix, func(e store.Entry) {
+	v.enrolled = map[contract.Label]store.Entry{}
+	return v.Store.Entries(ctx, contract.EnrolmentPrefix, func(e store.Entry) {
 		if label, ok := contract.ParseBoxKey(e.Key, contract.EnrolmentPrefix); ok {
-			h.enrolled[label] = e
+			v.enrolled[label] = e
 		}
 	})
 }
 
 // keysOf returns the keys of an accepted box, or else those that it was enrolled with.
-func (h *verifier) keysOf(ctx context.Context, label contract.Label) (cached[contract.BoxKeys], error) {
-	if box, there := h.listed.Payload.Boxes[label]; there {
+func (v *verifier) keysOf(ctx context.Context, label contract.Label) (cached[contract.BoxKeys], error) {
+	if box, there := v.listed.Payload.Boxes[label]; there {
 		return cached[contract.BoxKeys]{What: box.BoxKeys}, nil
 	}
-	keys, err := h.enrolment(ctx, label)
+	keys, err := v.enrolment(ctx, label)
 	if store.IsNotExist(err) {
 		err = outcome.Refuse(reason.BadSignature, "no box of this name was enrolled. If it is yours, enroll it again")
 	}
@@ -238,15 +238,15 @@ func (h *verifier) keysOf(ctx context.Context, label contract.Label) (cached[con
 
 // enrolment returns the keys that a box has named when it was enrolled, unless they were
 // forgotten.
-func (h *verifier) enrolment(ctx context.Context, label contract.Label) (cached[contract.BoxKeys], error) {
-	e := h.enrolled[label]
+func (v *verifier) enrolment(ctx context.Context, label contract.Label) (cached[contract.BoxKeys], error) {
+	e := v.enrolled[label]
 	e.Key = contract.EnrolmentKey(label)
-	keys, _, err := reread(ctx, h.Store, e, contract.MaxEnvelope, h.before.Boxes[label].Keys,
+	keys, _, err := reread(ctx, v.Store, e, contract.MaxEnvelope, v.before.Boxes[label].Keys,
 		func(data []byte) (contract.BoxKeys, error) {
-			e, err := h.Trust.Enrolment(data, label)
+			e, err := v.Trust.Enrolment(data, label)
 			return e.Payload.BoxKeys, err
 		})
-	if at, gone := h.listed.Payload.Forgotten[keys.What.Digest()]; err == nil && gone {
+	if at, gone := v.listed.Payload.Forgotten[keys.What.Digest()]; err == nil && gone {
 		err = outcome.Refuse(reason.Replay, "this box was forgotten at %s, and somebody has put its enrolment back. If "+
 			"the box is yours, run 'sluice forget' once more, and enroll it again", at)
 	}
@@ -255,36 +255,36 @@ func (h *verifier) enrolment(ctx context.Context, label contract.Label) (cached[
 
 // verify reads a heartbeat, which counts if the box that it must be from has signed it. Of boxes that nobody has
 // accepted, those are heard that had the deployment file.
-func (h *verifier) verify(ctx context.Context, e store.Entry) (b Heartbeat, now cacheEntry) {
+func (v *verifier) verify(ctx context.Context, e store.Entry) (b Heartbeat, now cacheEntry) {
 	b.Box, _ = contract.ParseBoxKey(e.Key, contract.StatusPrefix)
-	keys, unknown := h.keysOf(ctx, b.Box)
+	keys, unknown := v.keysOf(ctx, b.Box)
 	if unknown == nil {
 		now.Keys = keys
 	}
-	last := h.before.Boxes[b.Box].Beat
+	last := v.before.Boxes[b.Box].Beat
 	if unknown != nil || !bytes.Equal(last.By, keys.What.Heartbeat) { // then it does not count any more
 		last = cached[contract.Heartbeat]{By: keys.What.Heartbeat}
 	}
-	now.Beat, b.Written, b.Err = reread(ctx, h.Store, e, contract.MaxReport, last,
+	now.Beat, b.Written, b.Err = reread(ctx, v.Store, e, contract.MaxReport, last,
 		func(data []byte) (contract.Heartbeat, error) {
 			if unknown != nil {
 				return contract.Heartbeat{}, unknown
 			}
-			return trust.Heartbeat(data, h.Trust.Document.Deployment, b.Box, ed25519.PublicKey(keys.What.Heartbeat))
+			return trust.Heartbeat(data, v.Trust.Document.Deployment, b.Box, ed25519.PublicKey(keys.What.Heartbeat))
 		})
 	// A box says something new each time. Whoever writes to the store can write the last words of a dead one again.
 	if !last.At.IsZero() && now.Beat.What.At.Equal(last.What.At.Time) && last.At.Before(b.Written) {
 		b.Written = last.At
 	}
 	now.Beat.At = b.Written
-	if skew, _ := h.Store.Skew(); !b.Written.IsZero() {
+	if skew, _ := v.Store.Skew(); !b.Written.IsZero() {
 		b.Written = b.Written.Add(skew)
 	}
-	b.Heartbeat, b.Accepted = now.Beat.What, h.listed.Payload.Boxes[b.Box]
+	b.Heartbeat, b.Accepted = now.Beat.What, v.listed.Payload.Boxes[b.Box]
 	return b, now
 }
 
 // conditions names all that decides what a document of a box says, beside its bytes and the key of the box.
-func (o Reader) conditions() string {
-	return o.Cache.Build + " " + o.Store.String() + " " + string(contract.Sum(o.Trust.Document.Encode()))
+func (r Reader) conditions() string {
+	return r.Cache.Build + " " + r.Store.String() + " " + string(contract.Sum(r.Trust.Document.Encode()))
 }

@@ -102,31 +102,31 @@ func openConsole(dir string) (*Console, error) {
 }
 
 // Place returns the folder of a seat. Somebody may sit down again where he was, with another token.
-func (s Console) Place() (string, error) {
-	dir, err := HomeOf(s.Name)
+func (c Console) Place() (string, error) {
+	dir, err := HomeOf(c.Name)
 	if err != nil {
 		return "", err
 	}
-	if there, err := openConsole(dir); err == nil && there != nil && there.URL == s.URL {
+	if there, err := openConsole(dir); err == nil && there != nil && there.URL == c.URL {
 		return dir, nil
 	}
-	return NewHomeOf(s.Name)
+	return NewHomeOf(c.Name)
 }
 
 // Save makes the folder of a seat.
-func (s Console) Save() error {
-	dir, err := s.Place()
+func (c Console) Save() error {
+	dir, err := c.Place()
 	if err != nil {
 		return err
 	}
 	err = errors.Join(userfile.Disk.Mkdir(dir, 0o700),
-		userfile.Disk.WriteFile(filepath.Join(dir, SettingsFile), []byte(config.Line("console", s.URL)+"\n"), 0o600))
-	if err == nil && len(s.CA) > 0 {
-		err = userfile.Disk.WriteFile(filepath.Join(dir, caFile), s.CA, 0o600)
+		userfile.Disk.WriteFile(filepath.Join(dir, SettingsFile), []byte(config.Line("console", c.URL)+"\n"), 0o600))
+	if err == nil && len(c.CA) > 0 {
+		err = userfile.Disk.WriteFile(filepath.Join(dir, caFile), c.CA, 0o600)
 	}
 	if err != nil {
 		return err
 	}
 	// Last: it counts from now on.
-	return userfile.Disk.WriteFile(filepath.Join(dir, tokenFile), []byte(s.Token+"\n"), 0o600)
+	return userfile.Disk.WriteFile(filepath.Join(dir, tokenFile), []byte(c.Token+"\n"), 0o600)
 }

@@ -13,31 +13,31 @@ import (
 	"sluice/internal/operator/status"
 )
 
-func (o *Snapshot) Reader() heartbeats.Reader {
-	return heartbeats.Reader{Store: o.Store, Trust: o.Trust, Cache: o.Cache, Notice: o.Notice}
+func (s *Snapshot) Reader() heartbeats.Reader {
+	return heartbeats.Reader{Store: s.Store, Trust: s.Trust, Cache: s.Cache, Notice: s.Notice}
 }
 
 // heartbeats returns those of all boxes.
-func (o *Snapshot) heartbeats(ctx context.Context) ([]heartbeats.Heartbeat, error) {
-	return once(&o.beats, func() ([]heartbeats.Heartbeat, error) { return o.Reader().All(ctx, o.Roster) })
+func (s *Snapshot) heartbeats(ctx context.Context) ([]heartbeats.Heartbeat, error) {
+	return once(&s.beats, func() ([]heartbeats.Heartbeat, error) { return s.Reader().All(ctx, s.Roster) })
 }
 
 // Heartbeat reads that of one box.
-func (o *Snapshot) Heartbeat(ctx context.Context, label contract.Label) (heartbeats.Heartbeat, error) {
-	listed, err := o.Roster(ctx)
+func (s *Snapshot) Heartbeat(ctx context.Context, label contract.Label) (heartbeats.Heartbeat, error) {
+	listed, err := s.Roster(ctx)
 	if err != nil {
 		return heartbeats.Heartbeat{}, err
 	}
-	return o.Reader().One(ctx, listed, label), nil
+	return s.Reader().One(ctx, listed, label), nil
 }
 
 // followers are the heartbeats, and what follows from a setup that a box is about to take: between
 // 'sluice set edge=stable' and its next word, it follows edge already. They come with the pointers of
 // what they follow.
-func (o *Snapshot) followers(ctx context.Context,
+func (s *Snapshot) followers(ctx context.Context,
 	beats []heartbeats.Heartbeat) ([]heartbeats.Heartbeat, status.PointerStates) {
 	shown := status.PointerStates{}
-	o.show(ctx, shown, beats)
+	s.show(ctx, shown, beats)
 	more := false
 	for i, b := range beats {
 		own, there := b.Components[layout.Box]
@@ -46,10 +46,10 @@ func (o *Snapshot) followers(ctx context.Context,
 		if b.Err != nil || !there || p == nil || own.Held {
 			continue
 		}
-		if !status.TakesSetup(b, p, o.Now()) {
+		if !status.TakesSetup(b, p, s.Now()) {
 			continue
 		}
-		setup, _, _ := o.SetupOf(ctx, p.Payload.Current) // without it, what boxes report is all that is known
+		setup, _, _ := s.SetupOf(ctx, p.Payload.Current) // without it, what boxes report is all that is known
 		all := maps.Clone(b.Components)
 		for c, next := range setup.For(b.Label).Components() {
 			if _, reported := all[c]; !reported {
@@ -64,15 +64,15 @@ func (o *Snapshot) followers(ctx context.Context,
 		beats[i].SetupDue = status.LastTurn(p)
 	}
 	if more {
-		o.show(ctx, shown, beats)
+		s.show(ctx, shown, beats)
 	}
 	return beats, shown
 }
 
 // TrustedHeartbeats returns the heartbeats that count for what is promoted: those of accepted boxes, or
 // of all while nobody has accepted any. Whoever has an old deployment file can report, too.
-func (o *Snapshot) TrustedHeartbeats(ctx context.Context) ([]heartbeats.Heartbeat, error) {
-	beats, err := o.heartbeats(ctx)
+func (s *Snapshot) TrustedHeartbeats(ctx context.Context) ([]heartbeats.Heartbeat, error) {
+	beats, err := s.heartbeats(ctx)
 	accepted := slices.DeleteFunc(slices.Clone(beats), func(b heartbeats.Heartbeat) bool { return b.Accepted.At.IsZero() })
 	if len(accepted) > 0 {
 		return accepted, err
@@ -83,22 +83,22 @@ func (o *Snapshot) TrustedHeartbeats(ctx context.Context) ([]heartbeats.Heartbea
 // Rows reads pointers and heartbeats, and returns the state of every box. A heartbeat
 // that can't be read is a row of its own. If this build is too old for a pointer, it
 // uses only the routing core.
-func (o *Snapshot) Rows(ctx context.Context) ([]status.Row, error) {
-	beats, err := o.heartbeats(ctx)
+func (s *Snapshot) Rows(ctx context.Context) ([]status.Row, error) {
+	beats, err := s.heartbeats(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return o.RowsOf(ctx, beats), nil
+	return s.RowsOf(ctx, beats), nil
 }
 
 // RowsOf returns the state of the boxes with these heartbeats.
-func (o *Snapshot) RowsOf(ctx context.Context, beats []heartbeats.Heartbeat) []status.Row {
-	beats, pointers := o.followers(ctx, beats)
-	return status.Rows(beats, pointers, o.Now())
+func (s *Snapshot) RowsOf(ctx context.Context, beats []heartbeats.Heartbeat) []status.Row {
+	beats, pointers := s.followers(ctx, beats)
+	return status.Rows(beats, pointers, s.Now())
 }
 
 // show reads the pointers of all that boxes follow, except those that are known.
-func (o *Snapshot) show(ctx context.Context, known status.PointerStates, beats []heartbeats.Heartbeat) {
+func (s *Snapshot) show(ctx context.Context, known status.PointerStates, beats []heartbeats.Heartbeat) {
 	var targets []contract.Target
 	for _, b := range beats {
 		for name, c := range b.Components {
@@ -108,7 +108,7 @@ func (o *Snapshot) show(ctx context.Context, known status.PointerStates, beats [
 			}
 		}
 	}
-	for i, read := range o.read(ctx, targets...) {
+	for i, read := range s.read(ctx, targets...) {
 		t, p, err := targets[i], read.pointer, read.err
 		var upgrade *contract.UpgradeError
 		if core, cerr := contract.DecodeCore(read.object.Data); cerr == nil && errors.As(err, &upgrade) {

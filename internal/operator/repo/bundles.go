@@ -26,13 +26,13 @@ func ReleasesOf(p *contract.Pointer) []contract.Release {
 }
 
 // Unpack unpacks a release into an empty folder, if the store has what was signed. limit is in bytes.
-func (o *Snapshot) Unpack(ctx context.Context, c contract.Component, r contract.Release, limit int64,
+func (s *Snapshot) Unpack(ctx context.Context, c contract.Component, r contract.Release, limit int64,
 	dir string) error {
 	a, _ := r.For(contract.Here())
-	object, err := o.Store.Get(ctx, a.Key, limit, "")
+	object, err := s.Store.Get(ctx, a.Key, limit, "")
 	if err == nil && contract.Sum(object.Data) != a.SHA256 {
 		err = outcome.Refuse(reason.DigestMismatch, "%q of %s is not what was signed: find out who writes there", a.Key,
-			o.Store)
+			s.Store)
 	}
 	if err == nil {
 		_, err = bundle.Unpack(&durable.Disk{}, bytes.NewReader(object.Data), dir, a, c, r.Version)
@@ -42,7 +42,7 @@ func (o *Snapshot) Unpack(ctx context.Context, c contract.Component, r contract.
 
 // ManifestOf returns the manifest of a version of a pointer. The zero value, which needs nothing, stands for one that
 // can't be read.
-func (o *Snapshot) ManifestOf(ctx context.Context, p *contract.Pointer, v contract.Version) (m contract.Manifest) {
+func (s *Snapshot) ManifestOf(ctx context.Context, p *contract.Pointer, v contract.Version) (m contract.Manifest) {
 	if p == nil {
 		return m
 	}
@@ -50,9 +50,9 @@ func (o *Snapshot) ManifestOf(ctx context.Context, p *contract.Pointer, v contra
 		if r.Version != v || len(r.Artifacts) == 0 {
 			continue
 		}
-		m, err := o.Manifest(ctx, r)
+		m, err := s.Manifest(ctx, r)
 		if err != nil {
-			o.Notice(fmt.Sprintf("warning: can't tell what %s %s needs: %s", p.Component, v, err))
+			s.Notice(fmt.Sprintf("warning: can't tell what %s %s needs: %s", p.Component, v, err))
 		}
 		return m
 	}
@@ -60,13 +60,13 @@ func (o *Snapshot) ManifestOf(ctx context.Context, p *contract.Pointer, v contra
 }
 
 // Manifest reads the manifest of a release for one of its platforms: they hardly differ.
-func (o *Snapshot) Manifest(ctx context.Context, r contract.Release) (contract.Manifest, error) {
+func (s *Snapshot) Manifest(ctx context.Context, r contract.Release) (contract.Manifest, error) {
 	if len(r.Artifacts) == 0 {
 		return contract.Manifest{}, fmt.Errorf("release %s has no bundle", r.Version)
 	}
 	a := r.Artifacts[slices.Min(slices.Collect(maps.Keys(r.Artifacts)))]
-	return onceFor(o.manifests, a.ManifestSHA256, func() (contract.Manifest, error) {
-		body, err := o.Store.Open(ctx, a.Key, 0)
+	return onceFor(s.manifests, a.ManifestSHA256, func() (contract.Manifest, error) {
+		body, err := s.Store.Open(ctx, a.Key, 0)
 		if err != nil {
 			return contract.Manifest{}, err
 		}
@@ -80,27 +80,27 @@ type Secrets map[contract.SecretID][]byte
 
 // Setup returns what a channel of component box promotes, its secrets, and its pointer. Before there
 // is a release, all are empty.
-func (o *Snapshot) Setup(ctx context.Context, ch contract.Channel) (contract.Setup, Secrets, Head, error) {
-	shown, err := o.Head(ctx, contract.Target{Component: layout.Box, Channel: ch})
-	if err != nil || shown.PromotedAt.IsZero() {
-		return contract.Setup{"": {}}, nil, shown, err
+func (s *Snapshot) Setup(ctx context.Context, ch contract.Channel) (contract.Setup, Secrets, Head, error) {
+	head, err := s.Head(ctx, contract.Target{Component: layout.Box, Channel: ch})
+	if err != nil || head.PromotedAt.IsZero() {
+		return contract.Setup{"": {}}, nil, head, err
 	}
-	setup, secrets, err := o.SetupOf(ctx, shown.Payload.Current)
-	if err != nil && o.replacing {
-		return contract.Setup{"": {}}, nil, shown, nil
+	setup, secrets, err := s.SetupOf(ctx, head.Payload.Current)
+	if err != nil && s.replacing {
+		return contract.Setup{"": {}}, nil, head, nil
 	}
 	if err != nil {
-		return nil, nil, shown, fmt.Errorf("reading what boxes run on channel %s: %w. 'sluice set -replace' begins a new "+
+		return nil, nil, head, fmt.Errorf("reading what boxes run on channel %s: %w. 'sluice set -replace' begins a new "+
 			"setup, for which you name all that they run", ch, err)
 	}
-	return setup, secrets, shown, nil
+	return setup, secrets, head, nil
 }
 
 // SetupOf reads a release of component box, and its secrets.
-func (o *Snapshot) SetupOf(ctx context.Context, r contract.Release) (contract.Setup, Secrets, error) {
+func (s *Snapshot) SetupOf(ctx context.Context, r contract.Release) (contract.Setup, Secrets, error) {
 	artifact, _ := r.For(contract.Here())
-	read, err := onceFor(o.setups, artifact.SHA256, func() (readSetup, error) {
-		setup, secrets, err := o.unpackSetup(ctx, r)
+	read, err := onceFor(s.setups, artifact.SHA256, func() (readSetup, error) {
+		setup, secrets, err := s.unpackSetup(ctx, r)
 		return readSetup{setup, secrets}, err
 	})
 	return read.setup, read.secrets, err
@@ -112,13 +112,13 @@ type readSetup struct {
 	secrets Secrets
 }
 
-func (o *Snapshot) unpackSetup(ctx context.Context, r contract.Release) (contract.Setup, Secrets, error) {
+func (s *Snapshot) unpackSetup(ctx context.Context, r contract.Release) (contract.Setup, Secrets, error) {
 	dir, err := os.MkdirTemp("", "sluice-setup-")
 	if err != nil {
 		return nil, nil, err
 	}
 	defer os.RemoveAll(dir)
-	if err := o.Unpack(ctx, layout.Box, r, contract.MaxSetupRelease, dir); err != nil {
+	if err := s.Unpack(ctx, layout.Box, r, contract.MaxSetupRelease, dir); err != nil {
 		return nil, nil, err
 	}
 	data, err := durable.ReadFile(filepath.Join(dir, contract.SetupName), contract.MaxSetup)

@@ -18,12 +18,12 @@ import (
 // readable returns an error that names the boxes of a channel which can't read a
 // pointer, or the manifests that it leads to. A box that can't read the current pointer
 // either is not stranded by the new one, so it is not listed.
-func (o *Snapshot) readable(ctx context.Context, old, p contract.Pointer, manifest contract.Step) error {
+func (s *Snapshot) readable(ctx context.Context, old, p contract.Pointer, manifest contract.Step) error {
 	step, member := p.Needs()
 	if had, _ := old.Needs(); !old.PromotedAt.IsZero() && had.Max(step) == had {
 		step = contract.One
 	}
-	return o.CheckBoxesRead(ctx, func(b heartbeats.Heartbeat) bool {
+	return s.CheckBoxesRead(ctx, func(b heartbeats.Heartbeat) bool {
 		return b.Components[p.Component].Channel == string(p.Channel)
 	}, Requirement{contract.PointerLadder, step, member}, Requirement{contract.ManifestLadder, manifest, "its bundle"})
 }
@@ -37,12 +37,12 @@ type Requirement struct {
 
 // CheckBoxesRead returns an error that names the boxes which can't read what they need. Every
 // build reads 1.0, so that needs no look at the store.
-func (o *Snapshot) CheckBoxesRead(ctx context.Context, of func(heartbeats.Heartbeat) bool, needs ...Requirement) error {
+func (s *Snapshot) CheckBoxesRead(ctx context.Context, of func(heartbeats.Heartbeat) bool, needs ...Requirement) error {
 	needs = slices.DeleteFunc(needs, func(n Requirement) bool { return n.Step.Max(contract.One) == contract.One })
 	if len(needs) == 0 {
 		return nil
 	}
-	beats, err := o.TrustedHeartbeats(ctx)
+	beats, err := s.TrustedHeartbeats(ctx)
 	if err != nil {
 		return err
 	}
@@ -65,19 +65,19 @@ func (o *Snapshot) CheckBoxesRead(ctx context.Context, of func(heartbeats.Heartb
 				b.Box, b.Err)
 		}
 		if b.Err != nil {
-			o.Notice(fmt.Sprintf("can't tell whether box %s can read this: %s", b.Box, status.UnreadableReason(b.Err)))
+			s.Notice(fmt.Sprintf("can't tell whether box %s can read this: %s", b.Box, status.UnreadableReason(b.Err)))
 		}
 	}
 	return nil
 }
 
 // CheckUpload returns the error with which the promote of a plan would end, as far as that can be told without writing.
-func (o *Snapshot) CheckUpload(ctx context.Context, shown Head, plan Upload, strand bool) error {
+func (s *Snapshot) CheckUpload(ctx context.Context, head Head, plan Upload, strand bool) error {
 	for platform := range plan.Files {
 		artifact := plan.Release.Artifacts[platform]
-		same, err := Present(ctx, o.Store, artifact)
+		same, err := Present(ctx, s.Store, artifact)
 		if err == nil && !same {
-			err = unchanged(ctx, o.Store, artifact)
+			err = unchanged(ctx, s.Store, artifact)
 		}
 		if err != nil {
 			return err
@@ -86,8 +86,8 @@ func (o *Snapshot) CheckUpload(ctx context.Context, shown Head, plan Upload, str
 	if strand {
 		return nil
 	}
-	next := shown.Pointer
+	next := head.Pointer
 	next.Payload.Current = plan.Release
 	next.Payload.WithData = nil
-	return o.readable(ctx, shown.Pointer, next, plan.ManifestVersion)
+	return s.readable(ctx, head.Pointer, next, plan.ManifestVersion)
 }

@@ -19,12 +19,12 @@ import (
 // Floors returns the newest promote of each target that was ever seen. A removed key takes
 // the watermarks along that it vouched for, and an old pointer of another key must not count
 // again. Nothing is later than now: a thief's promote from the future would lock out all others.
-func (o *Snapshot) Floors(ctx context.Context, now contract.Time) (contract.Floors, error) {
-	targets, err := o.KnownTargets(ctx)
+func (s *Snapshot) Floors(ctx context.Context, now contract.Time) (contract.Floors, error) {
+	targets, err := s.KnownTargets(ctx)
 	if err != nil {
 		return nil, err
 	}
-	_, errs := o.Heads(ctx, targets...) // which remembers them. What does not count has no floor
+	_, errs := s.Heads(ctx, targets...) // which remembers them. What does not count has no floor
 	for _, err := range errs {
 		if errors.Is(err, store.ErrTransient) {
 			return nil, err
@@ -32,7 +32,7 @@ func (o *Snapshot) Floors(ctx context.Context, now contract.Time) (contract.Floo
 	}
 	out := contract.Floors{}
 	for _, t := range targets {
-		last, err := o.LastPromote(t)
+		last, err := s.LastPromote(t)
 		if err != nil {
 			return nil, err
 		}
@@ -59,14 +59,14 @@ type Head struct {
 
 // same reports whether two show the same promote. A refresh changes nothing that a question
 // says.
-func (s Head) same(o Head) bool {
-	op := func(s Head) string {
-		if a := s.Payload.Audit; len(a) > 0 {
+func (head Head) same(o Head) bool {
+	op := func(head Head) string {
+		if a := head.Payload.Audit; len(a) > 0 {
 			return a[0].Op
 		}
 		return ""
 	}
-	return s.Tuple().Equal(o.Tuple()) && op(s) == op(o)
+	return head.Tuple().Equal(o.Tuple()) && op(head) == op(o)
 }
 
 // A readPointer is what the store has for a target.
@@ -78,66 +78,66 @@ type readPointer struct {
 
 // read returns the pointers of targets. It asks the store side by side, and checks one after the other: that remembers
 // them in the home.
-func (o *Snapshot) read(ctx context.Context, targets ...contract.Target) []readPointer {
+func (s *Snapshot) read(ctx context.Context, targets ...contract.Target) []readPointer {
 	all := make([]readPointer, len(targets))
 	var unread []int
 	for i, t := range targets {
 		var known bool
-		if all[i], known = o.pointers[t]; !known {
+		if all[i], known = s.pointers[t]; !known {
 			unread = append(unread, i)
 		}
 	}
 	parallel.Each(len(unread), func(n int) {
 		t, p := targets[unread[n]], &all[unread[n]]
 		key := contract.PointerKey(t.Component, t.Channel, contract.WrittenMajor)
-		p.object, p.err = o.Store.Get(ctx, key, contract.MaxEnvelope, "")
+		p.object, p.err = s.Store.Get(ctx, key, contract.MaxEnvelope, "")
 	})
 	for _, i := range unread {
 		t, p := targets[i], &all[i]
 		if p.err == nil {
-			p.pointer, p.err = o.Trust.Pointer(p.object.Data, t.Component, t.Channel)
+			p.pointer, p.err = s.Trust.Pointer(p.object.Data, t.Component, t.Channel)
 		} else if store.IsNotExist(p.err) {
 			p.err = nil
 		}
 		if p.err == nil {
-			p.err = o.checkFresh(ctx, t, p.pointer)
+			p.err = s.checkFresh(ctx, t, p.pointer)
 		}
-		if p.err == nil && !p.pointer.PromotedAt.IsZero() && o.Home.Dir != "" {
-			o.warnOfCopy(o.keepPointer(ctx, p.pointer, p.object.Data))
+		if p.err == nil && !p.pointer.PromotedAt.IsZero() && s.Home.Dir != "" {
+			s.warnOfCopy(s.keepPointer(ctx, p.pointer, p.object.Data))
 		}
-		o.pointers[t] = *p
+		s.pointers[t] = *p
 	}
 	return all
 }
 
 // Head reads the pointer that a verb is to change. If nothing is promoted there, its promote time is zero.
-func (o *Snapshot) Head(ctx context.Context, t contract.Target) (Head, error) {
-	shown, errs := o.Heads(ctx, t)
+func (s *Snapshot) Head(ctx context.Context, t contract.Target) (Head, error) {
+	shown, errs := s.Heads(ctx, t)
 	return shown[0], errs[0]
 }
 
 // Heads is Head for several targets. It takes as long as for one.
-func (o *Snapshot) Heads(ctx context.Context, targets ...contract.Target) ([]Head, []error) {
+func (s *Snapshot) Heads(ctx context.Context, targets ...contract.Target) ([]Head, []error) {
 	shown, errs := make([]Head, len(targets)), make([]error, len(targets))
-	for i, p := range o.read(ctx, targets...) {
-		shown[i], errs[i] = o.head(targets[i], p)
+	for i, p := range s.read(ctx, targets...) {
+		shown[i], errs[i] = s.head(targets[i], p)
 	}
 	return shown, errs
 }
 
 // head returns what the store has answered with, if a verb may build on it.
-func (o *Snapshot) head(t contract.Target, read readPointer) (Head, error) {
+func (snapshot *Snapshot) head(t contract.Target, read readPointer) (Head, error) {
 	none := Head{Pointer: contract.Pointer{Envelope: contract.One, Component: t.Component, Channel: t.Channel,
 		Payload: contract.PointerPayload{History: []contract.Release{}, Audit: []contract.Audit{}}}}
 	p, err := read.pointer, read.err
 	none.etag = read.object.ETag
-	none.replacing = o.replacing
+	none.replacing = snapshot.replacing
 	switch {
-	case err == nil && p.PromotedAt.IsZero(), outcome.IsRefused(err) && o.replacing:
+	case err == nil && p.PromotedAt.IsZero(), outcome.IsRefused(err) && snapshot.replacing:
 		return none, nil
 	case err == nil:
 		s := Head{Pointer: p.Pointer, etag: read.object.ETag, by: p.Water().Vouched}
-		if o.Delegated(s) { // its key can't say what was promoted together with others
+		if snapshot.Delegated(s) { // its key can't say what was promoted together with others
 			s.Payload.Audit = slices.Clone(s.Payload.Audit)
 			for i, a := range s.Payload.Audit {
 				s.Payload.Audit[i].Op = t.String() + " " + strings.TrimPrefix(a.Op, t.String()+" ")
@@ -148,13 +148,13 @@ func (o *Snapshot) head(t contract.Target, read readPointer) (Head, error) {
 		return none, err
 	}
 	return none, fmt.Errorf("the pointer of %s on %s is not trusted: %w. Find out who writes to %s. 'sluice update "+
-		"-replace' begins a new pointer, without the history", t.Component, t.Channel, err, o.Store)
+		"-replace' begins a new pointer, without the history", t.Component, t.Channel, err, snapshot.Store)
 }
 
 // checkFresh returns an error if a newer promote of the target was seen before. Otherwise it
 // remembers this one.
-func (o *Snapshot) checkFresh(ctx context.Context, t contract.Target, p trust.Pointer) error {
-	last, err := o.LastPromote(t)
+func (s *Snapshot) checkFresh(ctx context.Context, t contract.Target, p trust.Pointer) error {
+	last, err := s.LastPromote(t)
 	switch {
 	case err != nil:
 		return err
@@ -166,28 +166,28 @@ func (o *Snapshot) checkFresh(ctx context.Context, t contract.Target, p trust.Po
 	case p.PromotedAt.IsZero():
 		return nil
 	}
-	if err := o.Home.RememberPromote(ctx, o.Trust, p); outcome.IsRefused(err) {
+	if err := s.Home.RememberPromote(ctx, s.Trust, p); outcome.IsRefused(err) {
 		return err
 	} else if err != nil { // a full disk must not keep anybody from rolling back
-		o.Notice(fmt.Sprintf("this machine can't remember what was promoted: %s", err))
+		s.Notice(fmt.Sprintf("this machine can't remember what was promoted: %s", err))
 	}
 	return nil
 }
 
 // LastPromote returns the time of the newest promote of a target that was ever seen; zero if there
 // is none.
-func (o *Snapshot) LastPromote(t contract.Target) (contract.Time, error) {
-	seen, err := o.Home.Seen(t.Component)
+func (s *Snapshot) LastPromote(t contract.Target) (contract.Time, error) {
+	seen, err := s.Home.Seen(t.Component)
 	if err != nil {
 		return contract.Time{}, err
 	}
-	return o.Trust.Counting(t.Component, seen).Channels[t.Channel].PromotedAt, nil
+	return s.Trust.Counting(t.Component, seen).Channels[t.Channel].PromotedAt, nil
 }
 
 // CheckMajor returns an error if a channel also has a pointer of a major that this build
 // does not write. The boxes that read that one would not hear of the promote.
-func (o *Snapshot) CheckMajor(ctx context.Context, t contract.Target) error {
-	keys, err := o.Store.List(ctx, contract.PointersOf(t.Component))
+func (s *Snapshot) CheckMajor(ctx context.Context, t contract.Target) error {
+	keys, err := s.Store.List(ctx, contract.PointersOf(t.Component))
 	if err != nil {
 		return err
 	}
@@ -196,16 +196,16 @@ func (o *Snapshot) CheckMajor(ctx context.Context, t contract.Target) error {
 		if !ok || channel != t.Channel || major == contract.WrittenMajor {
 			continue
 		}
-		object, err := o.Store.Get(ctx, key, contract.MaxEnvelope, "")
+		object, err := s.Store.Get(ctx, key, contract.MaxEnvelope, "")
 		if err != nil {
 			return err
 		}
 		e, err := contract.Spoken.DecodeEnvelope(object.Data)
 		if err == nil {
-			_, err = o.Trust.Vouches(t, e)
+			_, err = s.Trust.Vouches(t, e)
 		}
 		if err != nil && !contract.IsUpgrade(err) { // no box reads it
-			o.Notice(fmt.Sprintf("Nobody who counts has signed %q of %s: find out who wrote it, and remove it", key, o.Store))
+			s.Notice(fmt.Sprintf("Nobody who counts has signed %q of %s: find out who wrote it, and remove it", key, s.Store))
 			continue
 		}
 		return outcome.Refuse(reason.UpgradeNeeded, "%s on %s also has a pointer of major %d, %q, which this sluice can't "+
@@ -217,22 +217,22 @@ func (o *Snapshot) CheckMajor(ctx context.Context, t contract.Target) error {
 // Delegated reports whether a pointer was promoted with a key that is for nothing else, and that
 // the operator has not. If his key signed it again, it would count even after the other key
 // was found to be stolen.
-func (o *Snapshot) Delegated(shown Head) bool {
-	return o.Trust.Delegated(shown.Target(), shown.by) &&
-		!slices.ContainsFunc(publics(o.Keys), func(k ed25519.PublicKey) bool {
-			return slices.Contains(shown.by.KeyIDs, trust.KeyID(k))
+func (s *Snapshot) Delegated(head Head) bool {
+	return s.Trust.Delegated(head.Target(), head.by) &&
+		!slices.ContainsFunc(publics(s.Keys), func(k ed25519.PublicKey) bool {
+			return slices.Contains(head.by.KeyIDs, trust.KeyID(k))
 		})
 }
 
 // Had reports whether a version was ever promoted on a channel, as far as its pointer tells.
-func (s Head) Had(v contract.Version) bool {
-	return slices.ContainsFunc(append([]contract.Release{s.Payload.Current}, s.Payload.History...),
+func (head Head) Had(v contract.Version) bool {
+	return slices.ContainsFunc(append([]contract.Release{head.Payload.Current}, head.Payload.History...),
 		func(r contract.Release) bool { return r.Version == v })
 }
 
 // WentBack reports whether somebody has gone back from a release that is not current again.
-func (s Head) WentBack(v contract.Version) bool {
-	return s.Payload.Current.Version != v && slices.ContainsFunc(s.Payload.Audit, func(a contract.Audit) bool {
+func (head Head) WentBack(v contract.Version) bool {
+	return head.Payload.Current.Version != v && slices.ContainsFunc(head.Payload.Audit, func(a contract.Audit) bool {
 		return a.Action == contract.ActionRollback && a.From == string(v)
 	})
 }

@@ -26,7 +26,7 @@ type Promotion struct {
 
 // Promote makes a release current, in the place of what its caller has shown. Promoting the
 // current version again adds nothing to the history.
-func (r *Repo) Promote(ctx context.Context, shown Head, n Promotion) (Head, error) {
+func (r *Repo) Promote(ctx context.Context, head Head, n Promotion) (Head, error) {
 	edit := func(_ *Snapshot, p *contract.Pointer, now time.Time) (string, error) {
 		if !n.At.IsZero() && !n.At.After(p.PromotedAt.Time) {
 			return "", outcome.Usage("%s on %s was promoted at %s, which is not before %s: plan again", p.Component, p.Channel,
@@ -43,7 +43,7 @@ func (r *Repo) Promote(ctx context.Context, shown Head, n Promotion) (Head, erro
 		renew(&p.Payload, n.Life, now)
 		return contract.ActionPromote, nil
 	}
-	return r.swap(ctx, shown, change{op: cmp.Or(n.Op, rand.Text()), manifest: n.Manifest, strand: n.Strand, at: n.At,
+	return r.swap(ctx, head, change{op: cmp.Or(n.Op, rand.Text()), manifest: n.Manifest, strand: n.Strand, at: n.At,
 		edit: edit})
 }
 
@@ -54,7 +54,7 @@ type Renewal struct {
 }
 
 // Refresh moves the expiry of a pointer. The promote time stays, so no box rolls.
-func (r *Repo) Refresh(ctx context.Context, shown Head, n Renewal) (Head, error) {
+func (r *Repo) Refresh(ctx context.Context, head Head, n Renewal) (Head, error) {
 	edit := func(s *Snapshot, p *contract.Pointer, now time.Time) (string, error) {
 		if err := s.CheckRenewal(ctx, *p, n); err != nil {
 			return "", err
@@ -62,14 +62,14 @@ func (r *Repo) Refresh(ctx context.Context, shown Head, n Renewal) (Head, error)
 		renew(&p.Payload, n.Life, now)
 		return "", nil
 	}
-	return r.swap(ctx, shown, change{op: rand.Text(), manifest: contract.One, strand: n.Strand, edit: edit})
+	return r.swap(ctx, head, change{op: rand.Text(), manifest: contract.One, strand: n.Strand, edit: edit})
 }
 
 // CheckRenewal returns an error if a pointer has no expiry to move.
-func (o *Snapshot) CheckRenewal(ctx context.Context, p contract.Pointer, n Renewal) error {
+func (s *Snapshot) CheckRenewal(ctx context.Context, p contract.Pointer, n Renewal) error {
 	switch {
 	case p.PromotedAt.IsZero():
-		return o.NotPromoted(ctx, p.Target())
+		return s.NotPromoted(ctx, p.Target())
 	case n.Life == nil && p.Payload.ExpiresAt.IsZero():
 		return outcome.Usage("the pointer of %s on %s never expires. Use -expires to give it a lifetime", p.Component,
 			p.Channel)
@@ -78,15 +78,15 @@ func (o *Snapshot) CheckRenewal(ctx context.Context, p contract.Pointer, n Renew
 }
 
 // Expiring lists the channels whose pointers expire, except those that others must refresh.
-func (o *Snapshot) Expiring(ctx context.Context) ([]contract.Target, error) {
-	all, err := o.Targets(ctx)
+func (s *Snapshot) Expiring(ctx context.Context) ([]contract.Target, error) {
+	all, err := s.Targets(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var out []contract.Target
-	shown, errs := o.Heads(ctx, all...)
+	shown, errs := s.Heads(ctx, all...)
 	for i, p := range shown {
-		if errs[i] == nil && !p.Payload.ExpiresAt.IsZero() && !o.Delegated(p) {
+		if errs[i] == nil && !p.Payload.ExpiresAt.IsZero() && !s.Delegated(p) {
 			out = append(out, all[i])
 		}
 	}

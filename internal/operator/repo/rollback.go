@@ -32,14 +32,14 @@ func (r Rollback) Goal(p contract.Pointer, rows []status.Row) contract.Version {
 
 // LastUpdate returns the pointers of a channel that the last `sluice update` has changed, and nobody since.
 // What boxes run (component box) is not of them: that is set, and not updated.
-func (o *Snapshot) LastUpdate(ctx context.Context, ch contract.Channel) ([]Head, error) {
-	targets, err := o.KnownTargets(ctx)
+func (s *Snapshot) LastUpdate(ctx context.Context, ch contract.Channel) ([]Head, error) {
+	targets, err := s.KnownTargets(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var last contract.Time
 	var update contract.Audit
-	all, errs := o.Heads(ctx, slices.DeleteFunc(targets, func(t contract.Target) bool {
+	all, errs := s.Heads(ctx, slices.DeleteFunc(targets, func(t contract.Target) bool {
 		return t.Channel != ch || t.Component == layout.Box
 	})...)
 	if err := cmp.Or(errs...); err != nil {
@@ -54,8 +54,8 @@ func (o *Snapshot) LastUpdate(ctx context.Context, ch contract.Channel) ([]Head,
 	if last.IsZero() {
 		return nil, outcome.Refuse(reason.NoArtifact, "nothing was ever promoted on channel %s", ch)
 	}
-	all = slices.DeleteFunc(all, func(s Head) bool {
-		return len(s.Payload.Audit) == 0 || s.Payload.Audit[0].Op != update.Op
+	all = slices.DeleteFunc(all, func(head Head) bool {
+		return len(head.Payload.Audit) == 0 || head.Payload.Audit[0].Op != update.Op
 	})
 	if len(all) == 0 {
 		return nil, outcome.Refuse(reason.NoArtifact, "the last update of channel %s, to %s by %s, is undone already. To "+
@@ -67,11 +67,11 @@ func (o *Snapshot) LastUpdate(ctx context.Context, ch contract.Channel) ([]Head,
 // Earlier returns where the goal of a rollback stands in the history of a pointer, by default the newest, or -1 for the
 // current release: that is for boxes that could not go back to it without the data. The error says why nobody can go
 // back to it.
-func (o *Snapshot) Earlier(ctx context.Context, p contract.Pointer, r Rollback) (int, error) {
+func (s *Snapshot) Earlier(ctx context.Context, p contract.Pointer, r Rollback) (int, error) {
 	to := r.To
 	switch {
 	case p.PromotedAt.IsZero():
-		return 0, o.NotPromoted(ctx, p.Target())
+		return 0, s.NotPromoted(ctx, p.Target())
 	case r.WithData && to == p.Payload.Current.Version && len(status.Undone(p.Payload)) > 0:
 		return -1, nil
 	case to == "" && len(p.Payload.History) > 0:
@@ -126,7 +126,7 @@ func (r Rollback) Leaves(p contract.PointerPayload, i int) []contract.Version {
 
 // Rollback makes a release of the history current. It does not put the current one into the history, so that a second
 // rollback goes further back.
-func (r *Repo) Rollback(ctx context.Context, shown Head, back Rollback) (Head, error) {
+func (r *Repo) Rollback(ctx context.Context, head Head, back Rollback) (Head, error) {
 	edit := func(s *Snapshot, p *contract.Pointer, now time.Time) (string, error) {
 		i, err := s.Earlier(ctx, *p, back)
 		if err != nil {
@@ -143,5 +143,5 @@ func (r *Repo) Rollback(ctx context.Context, shown Head, back Rollback) (Head, e
 		return contract.ActionRollback, nil
 	}
 	// The manifests of an old release were checked when it was promoted.
-	return r.swap(ctx, shown, change{op: rand.Text(), manifest: contract.One, strand: back.Strand, edit: edit})
+	return r.swap(ctx, head, change{op: rand.Text(), manifest: contract.One, strand: back.Strand, edit: edit})
 }

@@ -23,22 +23,22 @@ import (
 // Roster returns the boxes that an operator has accepted. Whoever writes to the store can remove the list or
 // put an older one back: then the newest one that this machine has seen counts. A colleague who has not seen it
 // may go on from the older one: what was forgotten stays forgotten.
-func (o *Snapshot) Roster(ctx context.Context) (heartbeats.Roster, error) {
-	return once(&o.roster, func() (heartbeats.Roster, error) { return o.readRoster(ctx) })
+func (s *Snapshot) Roster(ctx context.Context) (heartbeats.Roster, error) {
+	return once(&s.roster, func() (heartbeats.Roster, error) { return s.readRoster(ctx) })
 }
 
-func (o *Snapshot) readRoster(ctx context.Context) (heartbeats.Roster, error) {
-	own, theirs, err := o.lists(ctx)
+func (s *Snapshot) readRoster(ctx context.Context) (heartbeats.Roster, error) {
+	own, theirs, err := s.lists(ctx)
 	if err != nil {
 		return theirs, err
 	}
-	known, err := o.Home.Forgotten(own, theirs.Boxes)
+	known, err := s.Home.Forgotten(own, theirs.Boxes)
 	if err != nil {
 		return theirs, err
 	}
 	if own.PromotedAt.After(theirs.PromotedAt.Time) {
-		o.Notice(fmt.Sprintf("%s does not have the newest list of accepted boxes: somebody has removed or replaced it. Find "+
-			"out who. This machine's own copy counts", o.Store))
+		s.Notice(fmt.Sprintf("%s does not have the newest list of accepted boxes: somebody has removed or replaced it. Find "+
+			"out who. This machine's own copy counts", s.Store))
 		theirs.Boxes = own
 	}
 	list := theirs
@@ -51,39 +51,39 @@ func (o *Snapshot) readRoster(ctx context.Context) (heartbeats.Roster, error) {
 		return gone
 	})
 	if slices.Sort(list.Returned); len(list.Returned) > 0 {
-		o.Notice(fmt.Sprintf("%s was forgotten, and is accepted again: somebody has put an old list of boxes into %s, and a "+
+		s.Notice(fmt.Sprintf("%s was forgotten, and is accepted again: somebody has put an old list of boxes into %s, and a "+
 			"colleague has gone on from it. Here the box is not trusted. For all others, run 'sluice forget %[1]s'. Find "+
-			"out who writes there", list.Returned[0], o.Store))
+			"out who writes there", list.Returned[0], s.Store))
 	}
 	return list, nil
 }
 
 // lists returns the newest list of accepted boxes that this machine has seen before, and the store's. A list
 // that does not count is empty.
-func (o *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartbeats.Roster, _ error) {
+func (s *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartbeats.Roster, _ error) {
 	none := func() contract.Boxes {
 		return contract.Boxes{Payload: contract.BoxesPayload{Boxes: map[contract.Label]contract.AcceptedBox{}}}
 	}
 	own, theirs.Boxes = none(), none()
 	var data []byte
-	if o.Home.Dir != "" {
+	if s.Home.Dir != "" {
 		var err error
-		data, err = durable.ReadFile(o.Home.Path(profile.RosterFile), contract.MaxBoxes)
+		data, err = durable.ReadFile(s.Home.Path(profile.RosterFile), contract.MaxBoxes)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return own, theirs, err
 		}
 	}
 	var checking sync.WaitGroup // while the store answers
 	checking.Go(func() {
-		if b, err := o.Trust.Boxes(data); err == nil { // otherwise there is none, or a key that signed it was removed
+		if b, err := s.Trust.Boxes(data); err == nil { // otherwise there is none, or a key that signed it was removed
 			own = b
 		}
 	})
-	unless, last := "", o.Reader().LastRoster()
+	unless, last := "", s.Reader().LastRoster()
 	if last.Sum == contract.Sum(data) {
 		unless = last.ETag
 	}
-	object, err := o.Store.Get(ctx, contract.BoxesKey, contract.MaxBoxes, unless)
+	object, err := s.Store.Get(ctx, contract.BoxesKey, contract.MaxBoxes, unless)
 	checking.Wait()
 	if errors.Is(err, store.ErrNotModified) {
 		object.Data, err = data, nil
@@ -97,12 +97,12 @@ func (o *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartb
 	theirs.ETag, theirs.Sum = object.ETag, contract.Sum(object.Data)
 	list := own
 	if own.PromotedAt.IsZero() || !bytes.Equal(object.Data, data) { // the list of a large fleet takes long to check
-		list, err = o.Trust.Boxes(object.Data)
+		list, err = s.Trust.Boxes(object.Data)
 	}
 	if outcome.IsRefused(err) {
 		if own.PromotedAt.IsZero() {
-			o.Notice(fmt.Sprintf("The list of accepted boxes in %s is not trusted: %s. Until you accept them again, all boxes "+
-				"are new", o.Store, err))
+			s.Notice(fmt.Sprintf("The list of accepted boxes in %s is not trusted: %s. Until you accept them again, all boxes "+
+				"are new", s.Store, err))
 		}
 		return own, theirs, nil
 	}
@@ -110,8 +110,8 @@ func (o *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartb
 		return own, theirs, err
 	}
 	theirs.Boxes = list
-	if o.Home.Dir != "" && list.PromotedAt.After(own.PromotedAt.Time) {
-		err = userfile.Disk.WriteFile(o.Home.Path(profile.RosterFile), object.Data, 0o600)
+	if s.Home.Dir != "" && list.PromotedAt.After(own.PromotedAt.Time) {
+		err = userfile.Disk.WriteFile(s.Home.Path(profile.RosterFile), object.Data, 0o600)
 	}
 	return own, theirs, err
 }
@@ -119,17 +119,17 @@ func (o *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartb
 // EditRoster changes the signed list of accepted boxes.
 func (r *Repo) EditRoster(ctx context.Context, change func(*contract.BoxesPayload) error) error {
 	for range SwapTries {
-		o, err := r.Snapshot(ctx)
+		s, err := r.Snapshot(ctx)
 		if err != nil {
 			return err
 		}
-		before, err := o.Roster(ctx)
+		before, err := s.Roster(ctx)
 		if err != nil {
 			return err
 		}
 		last := before.PromotedAt
-		list := contract.Boxes{Envelope: contract.One, Deployment: o.Trust.Document.Deployment,
-			PromotedAt: contract.At(o.Now()),
+		list := contract.Boxes{Envelope: contract.One, Deployment: s.Trust.Document.Deployment,
+			PromotedAt: contract.At(s.Now()),
 			Payload: contract.BoxesPayload{Schema: contract.One, Boxes: before.Payload.Boxes,
 				Forgotten: before.Payload.Forgotten}}
 		if !list.PromotedAt.After(last.Time) {
@@ -138,20 +138,20 @@ func (r *Repo) EditRoster(ctx context.Context, change func(*contract.BoxesPayloa
 		if err := change(&list.Payload); err != nil {
 			return err
 		}
-		data := trust.Sign(contract.BoxesLadder, list.Encode(), o.Keys...).Encode()
+		data := trust.Sign(contract.BoxesLadder, list.Encode(), s.Keys...).Encode()
 		if len(data) > contract.MaxBoxes {
 			return outcome.Config("the list of boxes would have %d bytes, but the limit is %d", len(data), contract.MaxBoxes)
 		}
-		if _, err := o.Trust.Boxes(data); err != nil {
+		if _, err := s.Trust.Boxes(data); err != nil {
 			return outcome.Config("these keys can't accept or forget boxes: %w", err)
 		}
-		_, err = store.PutBytes(ctx, o.Store, contract.BoxesKey, data, store.Condition{IfMatch: before.ETag,
+		_, err = store.PutBytes(ctx, s.Store, contract.BoxesKey, data, store.Condition{IfMatch: before.ETag,
 			IfNone: before.ETag == ""})
 		if errors.Is(err, store.ErrConflict) {
 			continue
 		}
 		if err == nil {
-			err = o.Home.ConfirmRoster(data)
+			err = s.Home.ConfirmRoster(data)
 		}
 		return err
 	}

@@ -31,16 +31,16 @@ func Actor() string {
 }
 
 // Signs returns nil if boxes accept a promote that the operator's keys have signed.
-func (o *Snapshot) Signs(t contract.Target) error {
-	if only := o.Scope.Only; len(only) > 0 && !slices.Contains(only, t) {
-		return outcome.Config("%s may promote only %s, and not %s", o.Actor, only, t)
+func (s *Snapshot) Signs(t contract.Target) error {
+	if only := s.Scope.Only; len(only) > 0 && !slices.Contains(only, t) {
+		return outcome.Config("%s may promote only %s, and not %s", s.Actor, only, t)
 	}
-	if o.Scope.NoSetups && t.Component == layout.Box {
-		return outcome.Config("%s may not say what boxes run: that is for owners", o.Actor)
+	if s.Scope.NoSetups && t.Component == layout.Box {
+		return outcome.Config("%s may not say what boxes run: that is for owners", s.Actor)
 	}
-	err := o.Trust.Suffices(t, publics(o.Keys)...)
+	err := s.Trust.Suffices(t, publics(s.Keys)...)
 	if err == nil {
-		err = o.Trust.Expired(contract.At(time.Now()))
+		err = s.Trust.Expired(contract.At(time.Now()))
 	}
 	var word *outcome.Error
 	if errors.As(err, &word) { // which is for boxes

@@ -39,28 +39,28 @@ type change struct {
 
 // swap changes a channel's pointer from the head that its caller has shown: edit, sign, compare and swap. It bumps the
 // serial last, so that a box which that wakes finds the new pointer.
-func (r *Repo) swap(ctx context.Context, shown Head, c change) (Head, error) {
-	t := shown.Target()
+func (r *Repo) swap(ctx context.Context, head Head, c change) (Head, error) {
+	t := head.Target()
 	for range SwapTries {
 		s, err := r.Snapshot(ctx) // trust may have moved on while somebody was asked
 		if err != nil {
 			return Head{}, err
 		}
-		next, data, err := s.sign(ctx, shown, c)
+		next, data, err := s.sign(ctx, head, c)
 		if err != nil {
 			return Head{}, err
 		}
 		written := Head{Pointer: next}
 		key := contract.PointerKey(t.Component, t.Channel, contract.WrittenMajor)
 		written.etag, err = store.PutBytes(ctx, r.Store, key, data,
-			store.Condition{IfMatch: shown.etag, IfNone: shown.etag == ""})
+			store.Condition{IfMatch: head.etag, IfNone: head.etag == ""})
 		if err != nil {
 			var again bool
-			if written, again, err = r.Under(s.Trust).readBack(ctx, shown, next, c.op, err); err != nil {
+			if written, again, err = r.Under(s.Trust).readBack(ctx, head, next, c.op, err); err != nil {
 				return Head{}, err
 			}
 			if again {
-				shown = written
+				head = written
 				continue
 			}
 		}
@@ -78,45 +78,45 @@ func (r *Repo) swap(ctx context.Context, shown Head, c change) (Head, error) {
 }
 
 // sign returns the pointer that a change makes of a head, and its signed form, if boxes and this machine will take it.
-func (o *Snapshot) sign(ctx context.Context, shown Head, c change) (next contract.Pointer, data []byte, _ error) {
-	t := shown.Target()
-	if err := o.CheckMajor(ctx, t); err != nil {
+func (s *Snapshot) sign(ctx context.Context, head Head, c change) (next contract.Pointer, data []byte, _ error) {
+	t := head.Target()
+	if err := s.CheckMajor(ctx, t); err != nil {
 		return next, nil, err
 	}
-	if err := o.Signs(t); err != nil {
+	if err := s.Signs(t); err != nil {
 		return next, nil, err
 	}
-	now, err := o.promoteTime(shown, c.at)
+	now, err := s.promoteTime(head, c.at)
 	if err != nil {
 		return next, nil, err
 	}
-	next = shown.Pointer
-	action, err := c.edit(o, &next, now)
+	next = head.Pointer
+	action, err := c.edit(s, &next, now)
 	if err != nil {
 		return next, nil, err
 	}
-	if action == "" && o.Delegated(shown) {
+	if action == "" && s.Delegated(head) {
 		return next, nil, outcome.Config("%s on %s was promoted with a key that is only for it: refresh it with that key, "+
 			"or promote it yourself", t.Component, t.Channel)
 	}
-	next.Deployment = o.Trust.Document.Deployment
-	next.Trust = o.Trust.Number
+	next.Deployment = s.Trust.Document.Deployment
+	next.Trust = s.Trust.Number
 	if action != "" {
 		next.PromotedAt = contract.At(now)
-		entry := contract.Audit{Action: action, From: string(shown.Payload.Current.Version),
-			To: string(next.Payload.Current.Version), Actor: o.Actor, At: next.PromotedAt, Op: c.op}
+		entry := contract.Audit{Action: action, From: string(head.Payload.Current.Version),
+			To: string(next.Payload.Current.Version), Actor: s.Actor, At: next.PromotedAt, Op: c.op}
 		next.Payload.Audit = append([]contract.Audit{entry}, next.Payload.Audit...)
 	}
-	if data, err = o.fit(&next); err != nil {
+	if data, err = s.fit(&next); err != nil {
 		return next, nil, err
 	}
 	if !c.strand {
-		if err := o.readable(ctx, shown.Pointer, next, c.manifest); err != nil {
+		if err := s.readable(ctx, head.Pointer, next, c.manifest); err != nil {
 			return next, nil, err
 		}
 	}
 	// Once such a pointer is written, no verb would go on from there.
-	if _, err := o.Home.CheckVersions(next, false); outcome.IsRefused(err) {
+	if _, err := s.Home.CheckVersions(next, false); outcome.IsRefused(err) {
 		return next, nil, fmt.Errorf("%s on %s stays as it is: %w", t.Component, t.Channel, err)
 	}
 	return next, data, nil
@@ -124,22 +124,22 @@ func (o *Snapshot) sign(ctx context.Context, shown Head, c change) (next contrac
 
 // promoteTime returns the time for the next promote: the planned one, or now. It is newer than the last, even if this
 // clock went backwards, because boxes refuse anything else as a replay.
-func (o *Snapshot) promoteTime(shown Head, planned time.Time) (time.Time, error) {
-	t, now := shown.Target(), planned
+func (s *Snapshot) promoteTime(head Head, planned time.Time) (time.Time, error) {
+	t, now := head.Target(), planned
 	if now.IsZero() {
-		now = o.Now()
+		now = s.Now()
 	}
-	if shown.PromotedAt.Sub(now) > SignAhead && o.Delegated(shown) {
+	if head.PromotedAt.Sub(now) > SignAhead && s.Delegated(head) {
 		return now, outcome.Config("%s on %s was promoted with a time in the future, %s, by key %s, which is only for it. "+
 			"Every later promote would need a later time. Remove the key (sluice trust remove), then promote with -replace",
-			t.Component, t.Channel, shown.PromotedAt, strings.Join(shown.by.KeyIDs, ", "))
+			t.Component, t.Channel, head.PromotedAt, strings.Join(head.by.KeyIDs, ", "))
 	}
-	last, err := o.LastPromote(t)
+	last, err := s.LastPromote(t)
 	if err != nil {
 		return now, err
 	}
-	if last.Before(shown.PromotedAt.Time) {
-		last = shown.PromotedAt
+	if last.Before(head.PromotedAt.Time) {
+		last = head.PromotedAt
 	}
 	if earliest := last.Add(time.Nanosecond); now.Before(earliest) {
 		now = earliest
@@ -155,33 +155,33 @@ func (o *Snapshot) promoteTime(shown Head, planned time.Time) (time.Time, error)
 // or the HTTP client sent it twice, and the second lost against the first. There are
 // three results: already yours, lost to somebody, or again, which means that nothing
 // was written and the caller can start over, on top of what it gets.
-func (o *Snapshot) readBack(ctx context.Context, shown Head, next contract.Pointer, op string,
+func (s *Snapshot) readBack(ctx context.Context, head Head, next contract.Pointer, op string,
 	lost error) (found Head, again bool, _ error) {
-	what := fmt.Sprintf("%s on %s", shown.Component, shown.Channel)
-	o.replacing = shown.replacing
-	found, err := o.Head(ctx, shown.Target())
+	what := fmt.Sprintf("%s on %s", head.Component, head.Channel)
+	s.replacing = head.replacing
+	found, err := s.Head(ctx, head.Target())
 	if err != nil {
 		return found, false, fmt.Errorf("%w; reading back: %w: can't tell whether %s was written. You can run this again, "+
 			"if 'sluice status' does not show it", lost, err, what)
 	}
 	mine := slices.IndexFunc(found.Payload.Audit, func(a contract.Audit) bool { return a.Op == op })
-	refresh := next.PromotedAt.Equal(shown.PromotedAt.Time)
+	refresh := next.PromotedAt.Equal(head.PromotedAt.Time)
 	switch {
 	case mine == 0 || refresh && string(found.Encode()) == string(next.Encode()):
-		o.Notice(fmt.Sprintf("the store's answer was lost, but %s is already yours", what))
+		s.Notice(fmt.Sprintf("the store's answer was lost, but %s is already yours", what))
 		return found, false, nil
 	case mine > 0:
 		last := found.Payload.Audit[0]
-		o.Notice(fmt.Sprintf("the store's answer was lost, but %s is already yours; since then %s made it %s (%s)",
+		s.Notice(fmt.Sprintf("the store's answer was lost, but %s is already yours; since then %s made it %s (%s)",
 			what, last.Actor, last.To, last.Action))
 		return found, false, nil
-	case found.etag == shown.etag && errors.Is(lost, store.ErrTransient):
+	case found.etag == head.etag && errors.Is(lost, store.ErrTransient):
 		return found, false, fmt.Errorf("%w: nothing of %s was written: try again", lost, what)
-	case found.etag == shown.etag && !errors.Is(lost, store.ErrConflict):
+	case found.etag == head.etag && !errors.Is(lost, store.ErrConflict):
 		return found, false, lost
 	// Nobody promoted: the write conflicted with a refresh, or with nothing at all. And a
 	// refresh goes on top of any promote.
-	case found.same(shown) || refresh:
+	case found.same(head) || refresh:
 		return found, true, nil
 	}
 	last := contract.Audit{Actor: "somebody"}
@@ -195,11 +195,11 @@ func (o *Snapshot) readBack(ctx context.Context, shown Head, next contract.Point
 
 // fit signs a pointer. If it is too large for a box to read, fit drops the oldest
 // entries, those of the audit first.
-func (o *Snapshot) fit(p *contract.Pointer) ([]byte, error) {
+func (s *Snapshot) fit(p *contract.Pointer) ([]byte, error) {
 	p.Payload.History = p.Payload.History[:min(len(p.Payload.History), contract.MaxHistory)]
 	p.Payload.Audit = p.Payload.Audit[:min(len(p.Payload.Audit), contract.MaxAudit)]
 	for {
-		data := trust.Sign(contract.PointerLadder, p.Encode(), o.Keys...).Encode()
+		data := trust.Sign(contract.PointerLadder, p.Encode(), s.Keys...).Encode()
 		switch {
 		case len(data) <= contract.MaxPointer:
 			return data, nil

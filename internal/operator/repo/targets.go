@@ -11,8 +11,8 @@ import (
 
 // Targets lists what the store has a pointer for. It leaves out what never counted here: anybody who writes to the
 // store can put that there, and must not stop a verb.
-func (o *Snapshot) Targets(ctx context.Context) ([]contract.Target, error) {
-	keys, err := o.Store.List(ctx, contract.PointersPrefix)
+func (s *Snapshot) Targets(ctx context.Context) ([]contract.Target, error) {
+	keys, err := s.Store.List(ctx, contract.PointersPrefix)
 	if err != nil {
 		return nil, err
 	}
@@ -23,14 +23,14 @@ func (o *Snapshot) Targets(ctx context.Context) ([]contract.Target, error) {
 			continue
 		}
 		t := contract.Target{Component: c, Channel: ch}
-		last, err := o.LastPromote(t)
+		last, err := s.LastPromote(t)
 		if err != nil {
 			return nil, err
 		}
 		if last.IsZero() {
-			if err := o.read(ctx, t)[0].err; outcome.IsRefused(err) {
-				o.Notice(fmt.Sprintf("passing over %s on %s, which never counted: %s. Find out who writes to %s", c, ch, err,
-					o.Store))
+			if err := s.read(ctx, t)[0].err; outcome.IsRefused(err) {
+				s.Notice(fmt.Sprintf("passing over %s on %s, which never counted: %s. Find out who writes to %s", c, ch, err,
+					s.Store))
 				continue
 			}
 		}
@@ -40,12 +40,12 @@ func (o *Snapshot) Targets(ctx context.Context) ([]contract.Target, error) {
 }
 
 // KnownTargets is promoted, with what this machine has seen a promote of: nobody hides a pointer by removing it.
-func (o *Snapshot) KnownTargets(ctx context.Context) ([]contract.Target, error) {
-	out, err := o.Targets(ctx)
+func (s *Snapshot) KnownTargets(ctx context.Context) ([]contract.Target, error) {
+	out, err := s.Targets(ctx)
 	if err != nil {
 		return nil, err
 	}
-	known, err := o.Home.Targets()
+	known, err := s.Home.Targets()
 	for _, t := range known {
 		if !slices.Contains(out, t) {
 			out = append(out, t)
@@ -56,8 +56,8 @@ func (o *Snapshot) KnownTargets(ctx context.Context) ([]contract.Target, error) 
 
 // NotPromoted returns the error for a target that has no pointer. It names the component or the channel
 // that was probably meant.
-func (o *Snapshot) NotPromoted(ctx context.Context, t contract.Target) error {
-	there, err := o.Targets(ctx)
+func (s *Snapshot) NotPromoted(ctx context.Context, t contract.Target) error {
+	there, err := s.Targets(ctx)
 	if err != nil {
 		return err
 	}

@@ -81,13 +81,13 @@ func ReadBundles(files []string, now time.Time) (Upload, error) {
 // Mirror copies the bundles of a plan to the store, except those that are there
 // already. If the store has other bytes under the same version, Mirror fails: a version
 // never changes. It tells progress how many of all bytes are done.
-func (p Upload) Mirror(ctx context.Context, s store.Store, progress func(done, total int64)) error {
+func (u Upload) Mirror(ctx context.Context, s store.Store, progress func(done, total int64)) error {
 	var done, total int64
-	for _, a := range p.Release.Artifacts {
+	for _, a := range u.Release.Artifacts {
 		total += a.Size
 	}
-	for platform, file := range p.Files {
-		a := p.Release.Artifacts[platform]
+	for platform, file := range u.Files {
+		a := u.Release.Artifacts[platform]
 		if err := MirrorFile(ctx, s, file, a, func(n int64) { progress(done+n, total) }); err != nil {
 			return err
 		}
@@ -99,17 +99,17 @@ func (p Upload) Mirror(ctx context.Context, s store.Store, progress func(done, t
 
 // Keep copies the bundles of a plan again that somebody has removed since they were mirrored: no pointer
 // named them yet. The caller has promoted the plan, so from now on nobody removes them.
-func (p Upload) Keep(ctx context.Context, s store.Store) error {
-	for platform, a := range p.Release.Artifacts {
+func (u Upload) Keep(ctx context.Context, s store.Store) error {
+	for platform, a := range u.Release.Artifacts {
 		body, err := s.Open(ctx, a.Key, 0)
 		if err == nil {
 			err = body.Close()
-		} else if file := p.Files[platform]; store.IsNotExist(err) && file != "" {
+		} else if file := u.Files[platform]; store.IsNotExist(err) && file != "" {
 			err = MirrorFile(ctx, s, file, a, func(int64) {})
 		}
 		if err != nil {
-			return fmt.Errorf("%s %s is promoted, but boxes may not get it: promote it again: %w", p.Component,
-				p.Release.Version, err)
+			return fmt.Errorf("%s %s is promoted, but boxes may not get it: promote it again: %w", u.Component,
+				u.Release.Version, err)
 		}
 	}
 	return nil

@@ -60,13 +60,13 @@ func ReadDraft(path string) (Draft, error) {
 
 // OpenDraft reads the draft at path. If there is none, or it is published already, it begins one
 // after the document that counts now.
-func OpenDraft(o *repo.Snapshot, path string) (Draft, error) {
+func OpenDraft(s *repo.Snapshot, path string) (Draft, error) {
 	d, err := ReadDraft(path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && bytes.Equal(d.Document.Encode(), o.Trust.Document.Encode()) {
-		return NewDraft(o.Trust), nil
+	if errors.Is(err, fs.ErrNotExist) || err == nil && bytes.Equal(d.Document.Encode(), s.Trust.Document.Encode()) {
+		return NewDraft(s.Trust), nil
 	}
 	if err == nil {
-		err = follows(d, o.Trust)
+		err = follows(d, s.Trust)
 	}
 	return d, err
 }
@@ -103,15 +103,15 @@ func (d Draft) Save(path string) error {
 }
 
 // Edit changes a draft and removes its signatures, which were for the old text.
-func Edit(ctx context.Context, o *repo.Snapshot, d *Draft, change func(*contract.TrustPayload) error) error {
-	now := o.Now()
+func Edit(ctx context.Context, s *repo.Snapshot, d *Draft, change func(*contract.TrustPayload) error) error {
+	now := s.Now()
 	if earliest := d.Document.PromotedAt.Add(time.Nanosecond); now.Before(earliest) {
 		now = earliest
 	}
 	d.Document.PromotedAt = contract.At(now)
 	p := &d.Document.Payload
 	var err error
-	if p.Floors, err = o.Floors(ctx, d.Document.PromotedAt); err != nil {
+	if p.Floors, err = s.Floors(ctx, d.Document.PromotedAt); err != nil {
 		return err
 	}
 	p.Families, p.Keys, p.Only = maps.Clone(p.Families), maps.Clone(p.Keys), maps.Clone(p.Only)

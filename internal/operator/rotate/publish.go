@@ -47,23 +47,23 @@ type Resign struct {
 
 // Prepare checks a draft against the document that counts now, and finds the pointers that
 // must be signed again. It changes nothing. With strand, boxes may be too old to read the draft.
-func Prepare(ctx context.Context, o *repo.Snapshot, d Draft, strand bool) (*Publication, error) {
+func Prepare(ctx context.Context, s *repo.Snapshot, d Draft, strand bool) (*Publication, error) {
 	if n := d.Document.Payload.Number; n < 2 {
 		return nil, outcome.Config("trust document %d is made by 'sluice init': publish the next one", n)
 	}
-	p, now := &Publication{Snapshot: o, before: o.Trust, data: d.Envelope.Encode()}, o.Now()
-	if o.Trust.Number == d.Document.Payload.Number { // an earlier run was interrupted after the first step
-		if !bytes.Equal(o.Trust.Document.Encode(), d.Document.Encode()) { // the signatures may differ
+	p, now := &Publication{Snapshot: s, before: s.Trust, data: d.Envelope.Encode()}, s.Now()
+	if s.Trust.Number == d.Document.Payload.Number { // an earlier run was interrupted after the first step
+		if !bytes.Equal(s.Trust.Document.Encode(), d.Document.Encode()) { // the signatures may differ
 			return nil, outcome.Config("the store already has another trust document %d: remove the file, and begin again",
-				o.Trust.Number)
+				s.Trust.Number)
 		}
-		before, _, err := o.Home.TrustDocument(o.Trust.Number - 1)
+		before, _, err := s.Home.TrustDocument(s.Trust.Number - 1)
 		if err != nil {
 			return nil, fmt.Errorf("reading the trust document before this one: %w", err)
 		}
-		p.published, p.before, p.Set = true, before, o.Trust
+		p.published, p.before, p.Set = true, before, s.Trust
 	} else {
-		err := follows(d, o.Trust)
+		err := follows(d, s.Trust)
 		if err == nil {
 			p.Set, err = p.before.Next(p.data)
 		}
@@ -87,7 +87,7 @@ func Prepare(ctx context.Context, o *repo.Snapshot, d Draft, strand bool) (*Publ
 	if !strand {
 		all := func(heartbeats.Heartbeat) bool { return true }
 		need := repo.Requirement{Ladder: contract.TrustLadder, Step: p.Set.Document.Payload.Schema, Because: "what it says"}
-		if err := o.CheckBoxesRead(ctx, all, need); err != nil {
+		if err := s.CheckBoxesRead(ctx, all, need); err != nil {
 			return nil, err
 		}
 	}

@@ -25,12 +25,12 @@ import (
 
 // Pack makes a release of component box in a folder. Its version says when it was made. Nobody
 // can guess it, and put something else there before.
-func Pack(s contract.Setup, secrets repo.Secrets, dir string, now time.Time) (repo.Upload, error) {
-	if _, err := contract.DecodeSetup(s.Encode()); err != nil {
+func Pack(setup contract.Setup, secrets repo.Secrets, dir string, now time.Time) (repo.Upload, error) {
+	if _, err := contract.DecodeSetup(setup.Encode()); err != nil {
 		return repo.Upload{}, &outcome.UsageError{Err: err}
 	}
-	for label := range s {
-		if err := config.CheckSettings(s.For(label)); err != nil {
+	for label := range setup {
+		if err := config.CheckSettings(setup.For(label)); err != nil {
 			return repo.Upload{}, &outcome.UsageError{Err: err}
 		}
 	}
@@ -39,7 +39,7 @@ func Pack(s contract.Setup, secrets repo.Secrets, dir string, now time.Time) (re
 	m := contract.Manifest{Schema: contract.One, Component: layout.Box, Version: contract.Version(version),
 		Platform: contract.Any, Files: []contract.File{},
 		Gate: contract.Gate{Soak: contract.Duration(time.Millisecond)}} // nothing runs of it
-	err := errors.Join(disk.Mkdir(tree, 0o755), disk.WriteFile(filepath.Join(tree, contract.SetupName), s.Encode(), 0o644),
+	err := errors.Join(disk.Mkdir(tree, 0o755), disk.WriteFile(filepath.Join(tree, contract.SetupName), setup.Encode(), 0o644),
 		disk.WriteFile(filepath.Join(tree, contract.ManifestName), m.Encode(), 0o644))
 	for id, sealed := range secrets {
 		at := filepath.Join(tree, id.File())
@@ -66,10 +66,10 @@ func Pack(s contract.Setup, secrets repo.Secrets, dir string, now time.Time) (re
 // Edit changes lines of a setup, KEY=VALUE each: for all boxes, or for the one with a label. An
 // empty value takes a line away. The values of a component stay for when it comes back. What a box has
 // like all others is no line of its own.
-func Edit(s contract.Setup, label contract.Label, lines []string) (contract.Setup, error) {
-	out := contract.Setup{"": maps.Clone(s[""])}
-	for l := range s {
-		out[l] = maps.Clone(s[l])
+func Edit(setup contract.Setup, label contract.Label, lines []string) (contract.Setup, error) {
+	out := contract.Setup{"": maps.Clone(setup[""])}
+	for l := range setup {
+		out[l] = maps.Clone(setup[l])
 	}
 	if out[label] == nil {
 		out[label] = contract.Section{}
@@ -106,7 +106,7 @@ func Edit(s contract.Setup, label contract.Label, lines []string) (contract.Setu
 
 // AddFloors writes into a setup the newest promote of each channel that boxes follow by it. It looks at
 // those that are new, and returns an error if the store shows an old promote there, or none that counts.
-func AddFloors(ctx context.Context, o *repo.Snapshot, before, after contract.Setup) error {
+func AddFloors(ctx context.Context, s *repo.Snapshot, before, after contract.Setup) error {
 	all := after[""]
 	maps.DeleteFunc(all, func(key, _ string) bool { return strings.Contains(key, "@") })
 	floors := map[string]string{}
@@ -117,19 +117,19 @@ func AddFloors(ctx context.Context, o *repo.Snapshot, before, after contract.Set
 				continue
 			}
 			if before[label][string(c)] != string(ch) {
-				shown, err := o.Head(ctx, t)
+				head, err := s.Head(ctx, t)
 				if err != nil {
 					return err
 				}
-				if shown.PromotedAt.IsZero() {
-					o.Notice("warning: " + o.NotPromoted(ctx, t).Error())
+				if head.PromotedAt.IsZero() {
+					s.Notice("warning: " + s.NotPromoted(ctx, t).Error())
 				}
 			}
-			last, err := o.LastPromote(t)
+			last, err := s.LastPromote(t)
 			if err != nil {
 				return err
 			}
-			if now := contract.At(o.Now()); last.After(now.Time) { // a thief's promote must not lock out all others
+			if now := contract.At(s.Now()); last.After(now.Time) { // a thief's promote must not lock out all others
 				last = now
 			}
 			if !last.IsZero() {
@@ -177,8 +177,8 @@ func Differences(before, after contract.Setup) []string {
 }
 
 // Kinds returns the kinds of boxes: the channels of component box that something is promoted on.
-func Kinds(ctx context.Context, o *repo.Snapshot) ([]contract.Channel, error) {
-	all, err := o.Targets(ctx)
+func Kinds(ctx context.Context, s *repo.Snapshot) ([]contract.Channel, error) {
+	all, err := s.Targets(ctx)
 	var out []contract.Channel
 	for _, t := range all {
 		if t.Component == layout.Box {

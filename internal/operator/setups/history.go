@@ -13,7 +13,7 @@ import (
 
 // Changes returns what each change of component box has changed, by its index; nothing of one whose releases
 // can't be read, or for which nothing vouches any more.
-func Changes(ctx context.Context, o *repo.Snapshot, changes []status.Change) map[int][]string {
+func Changes(ctx context.Context, snapshot *repo.Snapshot, changes []status.Change) map[int][]string {
 	out, setups := map[int][]string{}, map[contract.Target]map[string]contract.Setup{}
 	for i, c := range changes {
 		t := contract.Target{Component: c.Component, Channel: c.Channel}
@@ -22,16 +22,16 @@ func Changes(ctx context.Context, o *repo.Snapshot, changes []status.Change) map
 		}
 		if setups[t] == nil {
 			setups[t] = map[string]contract.Setup{"": {}}
-			shown, _ := o.Head(ctx, t) // History has told what is wrong with it
-			for _, r := range repo.ReleasesOf(&shown.Pointer) {
-				if s, _, err := o.SetupOf(ctx, r); err == nil {
+			head, _ := snapshot.Head(ctx, t) // History has told what is wrong with it
+			for _, r := range repo.ReleasesOf(&head.Pointer) {
+				if s, _, err := snapshot.SetupOf(ctx, r); err == nil {
 					setups[t][string(r.Version)] = s
 				}
 			}
 		}
 		for _, version := range []string{c.From, c.To} {
 			if _, read := setups[t][version]; !read {
-				setups[t][version] = formerSetup(ctx, o, t, contract.Version(version))
+				setups[t][version] = formerSetup(ctx, snapshot, t, contract.Version(version))
 			}
 		}
 		before, after := setups[t][c.From], setups[t][c.To]
@@ -44,13 +44,13 @@ func Changes(ctx context.Context, o *repo.Snapshot, changes []status.Change) map
 
 // formerSetup reads a setup that the pointer does not name any more, such as one that was rolled back. It returns nil
 // unless this machine has seen it signed: anybody who writes to the store can put other bytes there.
-func formerSetup(ctx context.Context, o *repo.Snapshot, t contract.Target, v contract.Version) contract.Setup {
-	signed, seen := o.Home.SignedManifest(t, contract.Any, v)
+func formerSetup(ctx context.Context, s *repo.Snapshot, t contract.Target, v contract.Version) contract.Setup {
+	signed, seen := s.Home.SignedManifest(t, contract.Any, v)
 	if !seen {
 		return nil
 	}
 	name := repo.AssetName(layout.Box, v, contract.Any)
-	object, err := o.Store.Get(ctx, contract.BootstrapKey(layout.Box, v, name), contract.MaxSetupRelease, "")
+	object, err := s.Store.Get(ctx, contract.BootstrapKey(layout.Box, v, name), contract.MaxSetupRelease, "")
 	if err != nil {
 		return nil
 	}
@@ -63,10 +63,10 @@ func formerSetup(ctx context.Context, o *repo.Snapshot, t contract.Target, v con
 	if err := os.WriteFile(file, object.Data, 0o600); err != nil {
 		return nil
 	}
-	plan, err := repo.ReadBundles([]string{file}, o.Now())
+	plan, err := repo.ReadBundles([]string{file}, s.Now())
 	if err != nil || plan.Release.Artifacts[contract.Any].ManifestSHA256 != signed {
 		return nil
 	}
-	setup, _, _ := o.SetupOf(ctx, plan.Release)
+	setup, _, _ := s.SetupOf(ctx, plan.Release)
 	return setup
 }

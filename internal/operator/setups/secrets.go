@@ -24,25 +24,25 @@ import (
 // must be able to see a box there that he does not know.
 //
 // A secret that the operator's keys can't read stays as it is, so that its boxes keep it: see Unreadable.
-func Encrypt(ctx context.Context, o *repo.Snapshot, ch contract.Channel, s contract.Setup, had, fresh repo.Secrets) (
+func Encrypt(ctx context.Context, s *repo.Snapshot, ch contract.Channel, setup contract.Setup, had, fresh repo.Secrets) (
 	out repo.Secrets, readers []contract.Label, _ error) {
-	ids := s.Secrets()
+	ids := setup.Secrets()
 	if len(ids) == 0 {
 		return nil, nil, nil
 	}
 	target := contract.Target{Component: layout.Box, Channel: ch}
-	operators, err := seal.For(o.Trust, target)
+	operators, err := seal.For(s.Trust, target)
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(o.Keys) == 0 { // or every secret would pass for one of an earlier key
+	if len(s.Keys) == 0 { // or every secret would pass for one of an earlier key
 		return nil, nil, outcome.Config("secrets can't be encrypted without your key: give it with -key")
 	}
-	own, err := seal.Keys(o.Keys...)
+	own, err := seal.Keys(s.Keys...)
 	if err != nil {
 		return nil, nil, err
 	}
-	boxes, err := recipients(ctx, o, ch, s)
+	boxes, err := recipients(ctx, s, ch, setup)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -77,14 +77,14 @@ func Encrypt(ctx context.Context, o *repo.Snapshot, ch contract.Channel, s contr
 
 // recipients returns the boxes that may read each secret of a setup. Nothing that a box says of itself
 // decides that.
-func recipients(ctx context.Context, o *repo.Snapshot, ch contract.Channel, s contract.Setup) (
+func recipients(ctx context.Context, s *repo.Snapshot, ch contract.Channel, setup contract.Setup) (
 	map[contract.SecretID]map[contract.Label]age.Recipient, error) {
-	known, err := o.Roster(ctx)
+	known, err := s.Roster(ctx)
 	if err != nil {
 		return nil, err
 	}
 	out := map[contract.SecretID]map[contract.Label]age.Recipient{}
-	for _, id := range s.Secrets() {
+	for _, id := range setup.Secrets() {
 		out[id] = map[contract.Label]age.Recipient{}
 	}
 	for label, box := range known.Payload.Boxes {
@@ -95,7 +95,7 @@ func recipients(ctx context.Context, o *repo.Snapshot, ch contract.Channel, s co
 		if err != nil {
 			return nil, err
 		}
-		for _, id := range (contract.Setup{"": s.For(label)}).Secrets() {
+		for _, id := range (contract.Setup{"": setup.For(label)}).Secrets() {
 			out[id][label] = reader
 		}
 	}
@@ -103,8 +103,8 @@ func recipients(ctx context.Context, o *repo.Snapshot, ch contract.Channel, s co
 }
 
 // SecretsOf returns the keys of the secrets that a channel of component box promotes for a box.
-func SecretsOf(ctx context.Context, o *repo.Snapshot, ch contract.Channel, label contract.Label) ([]string, error) {
-	setup, _, _, err := o.Setup(ctx, ch)
+func SecretsOf(ctx context.Context, s *repo.Snapshot, ch contract.Channel, label contract.Label) ([]string, error) {
+	setup, _, _, err := s.Setup(ctx, ch)
 	section := setup.For(label)
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(section)), func(key string) bool {
 		return contract.SecretOf(section[key]) == ""
@@ -113,10 +113,10 @@ func SecretsOf(ctx context.Context, o *repo.Snapshot, ch contract.Channel, label
 
 // UnacceptedWarnings says which boxes of a channel of component box can't read the secrets of a setup, because nobody
 // has accepted them there. rows are those of all boxes.
-func UnacceptedWarnings(ch contract.Channel, s contract.Setup, rows []status.Row) []string {
+func UnacceptedWarnings(ch contract.Channel, setup contract.Setup, rows []status.Row) []string {
 	var out []string
 	for _, r := range rows {
-		section := s.For(contract.Label(r.Label))
+		section := setup.For(contract.Label(r.Label))
 		secrets := slices.DeleteFunc(slices.Sorted(maps.Keys(section)), func(key string) bool {
 			return contract.SecretOf(section[key]) == ""
 		})

@@ -30,15 +30,15 @@ func (l SecretLine) Command() string {
 
 // Unreadable returns the lines of a setup whose promoted secrets the operator's keys can't read. A secret is encrypted
 // to the keys that were trusted when it was last written, so after a change of keys these are all of them.
-func Unreadable(o *repo.Snapshot, ch contract.Channel, s contract.Setup, promoted repo.Secrets) ([]SecretLine, error) {
-	own, err := seal.Keys(o.Keys...)
+func Unreadable(s *repo.Snapshot, ch contract.Channel, setup contract.Setup, promoted repo.Secrets) ([]SecretLine, error) {
+	own, err := seal.Keys(s.Keys...)
 	if err != nil {
 		return nil, err
 	}
 	var lines []SecretLine
-	for _, label := range slices.Sorted(maps.Keys(s)) {
-		for _, name := range slices.Sorted(maps.Keys(s[label])) {
-			sealed, there := promoted[contract.SecretOf(s[label][name])]
+	for _, label := range slices.Sorted(maps.Keys(setup)) {
+		for _, name := range slices.Sorted(maps.Keys(setup[label])) {
+			sealed, there := promoted[contract.SecretOf(setup[label][name])]
 			if !there {
 				continue
 			}

@@ -37,7 +37,7 @@ type promotedReleases struct {
 
 // CheckValues returns an error if no release that boxes can get takes a value that is new in a setup:
 // it is mistyped, or its release has yet to be promoted.
-func CheckValues(ctx context.Context, o *repo.Snapshot, before, after contract.Setup) error {
+func CheckValues(ctx context.Context, s *repo.Snapshot, before, after contract.Setup) error {
 	releases := map[contract.Component]promotedReleases{}
 	for label, section := range after {
 		for key, value := range section {
@@ -47,7 +47,7 @@ func CheckValues(ctx context.Context, o *repo.Snapshot, before, after contract.S
 			}
 			c := contract.Component(component)
 			if _, read := releases[c]; !read {
-				all, err := readReleases(ctx, o, c)
+				all, err := readReleases(ctx, s, c)
 				if err != nil {
 					return err
 				}
@@ -92,8 +92,8 @@ func checkDeclared(releases []contract.Manifest, name, value string) error {
 }
 
 // readReleases reads the manifests of all channels of a component.
-func readReleases(ctx context.Context, o *repo.Snapshot, c contract.Component) (promotedReleases, error) {
-	keys, err := o.Store.List(ctx, contract.PointersOf(c))
+func readReleases(ctx context.Context, s *repo.Snapshot, c contract.Component) (promotedReleases, error) {
+	keys, err := s.Store.List(ctx, contract.PointersOf(c))
 	if err != nil {
 		return promotedReleases{}, err
 	}
@@ -103,12 +103,12 @@ func readReleases(ctx context.Context, o *repo.Snapshot, c contract.Component) (
 			targets = append(targets, contract.Target{Component: c, Channel: ch})
 		}
 	}
-	heads, errs := o.Heads(ctx, targets...)
+	heads, errs := s.Heads(ctx, targets...)
 	var current, former []contract.Release
 	currentOn := map[contract.Version]contract.Target{}
 	for i, head := range heads {
 		if outcome.IsRefused(errs[i]) { // boxes take nothing from there either
-			o.Notice(errs[i].Error())
+			s.Notice(errs[i].Error())
 			continue
 		}
 		if errs[i] != nil {
@@ -125,7 +125,7 @@ func readReleases(ctx context.Context, o *repo.Snapshot, c contract.Component) (
 			continue
 		}
 		known[r.Version] = true
-		manifest, err := o.Manifest(ctx, r)
+		manifest, err := s.Manifest(ctx, r)
 		switch {
 		case err == nil:
 			releases.manifests = append(releases.manifests, manifest)
@@ -134,7 +134,7 @@ func readReleases(ctx context.Context, o *repo.Snapshot, c contract.Component) (
 				releases.missing = &MissingBundleError{Target: target, Version: r.Version}
 			}
 		case errors.Is(err, bundle.ErrBad): // no box takes it
-			o.Notice(fmt.Sprintf("reading the manifest of %s %s: %s", c, r.Version, err))
+			s.Notice(fmt.Sprintf("reading the manifest of %s %s: %s", c, r.Version, err))
 		default:
 			return promotedReleases{}, err
 		}

@@ -110,12 +110,12 @@ func (p *AcceptPlan) Commit(ctx context.Context) (result AcceptResult, _ error) 
 
 // NewBoxes returns what boxes say about themselves that nobody has accepted yet as what they are: new ones,
 // and those that are of another kind now. These have the time when they were accepted.
-func NewBoxes(ctx context.Context, o *repo.Snapshot) (map[contract.Label]contract.AcceptedBox, error) {
-	known, err := o.Roster(ctx)
+func NewBoxes(ctx context.Context, s *repo.Snapshot) (map[contract.Label]contract.AcceptedBox, error) {
+	known, err := s.Roster(ctx)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := o.Rows(ctx)
+	rows, err := s.Rows(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func NewBoxes(ctx context.Context, o *repo.Snapshot) (map[contract.Label]contrac
 			out[label] = box
 		}
 	}
-	keys, err := o.Store.List(ctx, contract.EnrolmentPrefix)
+	keys, err := s.Store.List(ctx, contract.EnrolmentPrefix)
 	if err != nil {
 		return nil, err
 	}
@@ -145,27 +145,27 @@ func NewBoxes(ctx context.Context, o *repo.Snapshot) (map[contract.Label]contrac
 		}
 	}
 	boxes, errs := make([]contract.BoxKeys, len(labels)), make([]error, len(labels))
-	parallel.Each(len(labels), func(i int) { boxes[i], errs[i] = o.Reader().Keys(ctx, known, labels[i]) })
+	parallel.Each(len(labels), func(i int) { boxes[i], errs[i] = s.Reader().Keys(ctx, known, labels[i]) })
 	for i, label := range labels {
 		if errs[i] == nil {
 			out[label] = contract.AcceptedBox{BoxKeys: boxes[i], Kind: kinds[label]}
 		} else {
-			o.Notice(fmt.Sprintf("%s: %s", label, errs[i]))
+			s.Notice(fmt.Sprintf("%s: %s", label, errs[i]))
 		}
 	}
 	return out, nil
 }
 
 // Accept adds boxes to the signed list.
-func Accept(ctx context.Context, o *repo.Snapshot, boxes map[contract.Label]contract.AcceptedBox) error {
-	return o.EditRoster(ctx, func(p *contract.BoxesPayload) error {
+func Accept(ctx context.Context, s *repo.Snapshot, boxes map[contract.Label]contract.AcceptedBox) error {
+	return s.EditRoster(ctx, func(p *contract.BoxesPayload) error {
 		list := p.Boxes
 		for label, box := range boxes {
 			if had, there := list[label]; there && !had.Equal(box.BoxKeys) {
 				return outcome.Config("%s is accepted already, with other keys: if it was replaced, run 'sluice forget %[1]s' "+
 					"first", label)
 			}
-			box.At = contract.At(o.Now())
+			box.At = contract.At(s.Now())
 			list[label] = box
 		}
 		return nil

@@ -105,7 +105,7 @@ func Claim(ctx context.Context, s store.Store) string {
 // now on: with the newest trust document, and the promotes that were seen. If an earlier
 // `sluice init` was interrupted, it ends it.
 func Renew(ctx context.Context, s store.Store, h *profile.Home, d contract.Deployment) error {
-	o, err := repo.Open(ctx, h, s)
+	snapshot, err := repo.Open(ctx, h, s)
 	if errors.Is(err, repo.ErrNoDeployment) {
 		seen, terr := h.Targets()
 		set, _, aerr := h.NewestTrust()
@@ -113,7 +113,7 @@ func Renew(ctx context.Context, s store.Store, h *profile.Home, d contract.Deplo
 			return errors.Join(err, terr, aerr)
 		}
 		if err = writeFirstTrust(ctx, h, s, time.Now()); err == nil {
-			o, err = repo.Open(ctx, h, s)
+			snapshot, err = repo.Open(ctx, h, s)
 		}
 	}
 	if err != nil {
@@ -126,12 +126,12 @@ func Renew(ctx context.Context, s store.Store, h *profile.Home, d contract.Deplo
 	if d.Trust, err = contract.Spoken.DecodeEnvelope(newest); err != nil {
 		return err
 	}
-	if d.Floors, err = o.Floors(ctx, contract.At(time.Now())); err != nil {
+	if d.Floors, err = snapshot.Floors(ctx, contract.At(time.Now())); err != nil {
 		return err
 	}
 	// The verbs that need the boxes say why they can't be read. Here they are read for the home's copies.
-	_, _ = o.TrustedHeartbeats(ctx)
-	o.KeepCopies(ctx)
+	_, _ = snapshot.TrustedHeartbeats(ctx)
+	snapshot.KeepCopies(ctx)
 	return h.Save(d)
 }
 

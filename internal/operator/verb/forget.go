@@ -115,8 +115,8 @@ func forgetBox(ctx context.Context, s *repo.Snapshot, label contract.Label) erro
 
 // denyShared does the same at the door of a shared bucket, whose tokens stand above those of the
 // fleets. Who operates a fleet may have no access to them.
-func denyShared(ctx context.Context, o *repo.Snapshot, label contract.Label) error {
-	above, fleet, shared := strings.Cut(o.Store.String(), "/"+contract.FleetsPrefix)
+func denyShared(ctx context.Context, s *repo.Snapshot, label contract.Label) error {
+	above, fleet, shared := strings.Cut(s.Store.String(), "/"+contract.FleetsPrefix)
 	if !shared {
 		return nil
 	}
@@ -130,10 +130,10 @@ func denyShared(ctx context.Context, o *repo.Snapshot, label contract.Label) err
 	}
 	_, etag, err := token.Read(ctx, whole, "")
 	if err == nil && etag != "" { // otherwise no door serves the whole bucket
-		err = token.Deny(ctx, whole, label, strings.Trim(fleet, "/"), o.Now())
+		err = token.Deny(ctx, whole, label, strings.Trim(fleet, "/"), s.Now())
 	}
 	if errors.Is(err, store.ErrDenied) {
-		o.Notice(fmt.Sprintf("The token of %s may still work at a door: whoever runs it must run 'sluice token %[1]s -deny "+
+		s.Notice(fmt.Sprintf("The token of %s may still work at a door: whoever runs it must run 'sluice token %[1]s -deny "+
 			"-fleet %s -store %s'", label, strings.Trim(fleet, "/"), above))
 		return nil
 	}
@@ -141,8 +141,8 @@ func denyShared(ctx context.Context, o *repo.Snapshot, label contract.Label) err
 }
 
 // checkKnown returns an error if there is nothing in the store of a box, and nobody has accepted it.
-func checkKnown(ctx context.Context, o *repo.Snapshot, label contract.Label) error {
-	known, err := o.Roster(ctx)
+func checkKnown(ctx context.Context, s *repo.Snapshot, label contract.Label) error {
+	known, err := s.Roster(ctx)
 	if err != nil {
 		return err
 	}
@@ -150,10 +150,10 @@ func checkKnown(ctx context.Context, o *repo.Snapshot, label contract.Label) err
 		return nil
 	}
 	for _, key := range []string{contract.EnrolmentKey(label), contract.StatusKey(label)} {
-		if _, err := o.Store.Get(ctx, key, contract.MaxReport, ""); !store.IsNotExist(err) {
+		if _, err := s.Store.Get(ctx, key, contract.MaxReport, ""); !store.IsNotExist(err) {
 			return nil
 		}
 	}
-	rows, _ := o.Rows(ctx)
+	rows, _ := s.Rows(ctx)
 	return status.UnknownBox(string(label), rows)
 }

@@ -17,18 +17,18 @@ import (
 // History returns what was promoted, the newest last: of one component or of all (""), on one channel or on
 // all (""). A pointer has the last contract.MaxAudit changes of its channel, and a box tells how its last
 // ten promotes ended. With an error it returns what could be read.
-func History(ctx context.Context, o *repo.Snapshot, c contract.Component,
+func History(ctx context.Context, s *repo.Snapshot, c contract.Component,
 	ch contract.Channel) ([]status.Change, error) {
-	targets, err := o.KnownTargets(ctx)
+	targets, err := s.KnownTargets(ctx)
 	if err != nil {
 		return nil, err
 	}
 	others := func(t contract.Target) bool { return c != "" && t.Component != c || ch != "" && t.Channel != ch }
 	if targets = slices.DeleteFunc(targets, others); len(targets) == 0 && c != "" {
-		return nil, o.NotPromoted(ctx, contract.Target{Component: c, Channel: ch})
+		return nil, s.NotPromoted(ctx, contract.Target{Component: c, Channel: ch})
 	}
 	out := []status.Change{}
-	all, errs := o.Heads(ctx, targets...)
+	all, errs := s.Heads(ctx, targets...)
 	var current []contract.Pointer
 	for _, shown := range all {
 		current = append(current, shown.Pointer)
@@ -37,11 +37,11 @@ func History(ctx context.Context, o *repo.Snapshot, c contract.Component,
 				To: a.To, By: a.Actor, At: a.At})
 		}
 	}
-	beats, err := o.TrustedHeartbeats(ctx)
+	beats, err := s.TrustedHeartbeats(ctx)
 	slices.SortStableFunc(out, func(a, b status.Change) int {
 		return cmp.Or(a.At.Compare(b.At.Time), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Channel, b.Channel))
 	})
-	status.CountOutcomes(out, o.RowsOf(ctx, beats), current)
+	status.CountOutcomes(out, s.RowsOf(ctx, beats), current)
 	unread := func(b heartbeats.Heartbeat) bool { return errors.Is(b.Err, store.ErrTransient) }
 	if i := slices.IndexFunc(beats, unread); i >= 0 {
 		errs = append(errs, fmt.Errorf("not all boxes are counted: %w", beats[i].Err))
@@ -50,13 +50,13 @@ func History(ctx context.Context, o *repo.Snapshot, c contract.Component,
 }
 
 // BoxHistory returns how the last promotes ended on a box, the newest last.
-func BoxHistory(ctx context.Context, o *repo.Snapshot, label contract.Label) ([]status.BoxChange, error) {
-	beat, err := o.Heartbeat(ctx, label)
+func BoxHistory(ctx context.Context, snapshot *repo.Snapshot, label contract.Label) ([]status.BoxChange, error) {
+	beat, err := snapshot.Heartbeat(ctx, label)
 	if err != nil {
 		return nil, err
 	}
 	if store.IsNotExist(beat.Err) || errors.Is(beat.Err, heartbeats.ErrSilent) {
-		rows, _ := o.Rows(ctx)
+		rows, _ := snapshot.Rows(ctx)
 		return nil, status.UnknownBox(string(label), rows)
 	}
 	var rows []status.Row

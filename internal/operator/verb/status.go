@@ -33,21 +33,21 @@ type StatusResult struct {
 }
 
 // Read looks at the boxes.
-func (q Status) Read(ctx context.Context, s *repo.Snapshot) (StatusResult, error) {
+func (request Status) Read(ctx context.Context, s *repo.Snapshot) (StatusResult, error) {
 	all, err := s.Rows(ctx)
 	if err != nil {
 		return StatusResult{}, err
 	}
-	rows, err := status.Find(all, q.Words)
+	rows, err := status.Find(all, request.Words)
 	if err != nil {
 		return StatusResult{}, err
 	}
-	if q.Channel != "" {
-		rows = slices.DeleteFunc(slices.Clone(rows), func(r status.Row) bool { return r.Channel != q.Channel })
+	if request.Channel != "" {
+		rows = slices.DeleteFunc(slices.Clone(rows), func(r status.Row) bool { return r.Channel != request.Channel })
 	}
-	result := StatusResult{Rows: rows, Advice: Advice(s, all, q.Remote), Expiries: status.Expiries(rows, s.Trust, s.Now())}
+	result := StatusResult{Rows: rows, Advice: Advice(s, all, request.Remote), Expiries: status.Expiries(rows, s.Trust, s.Now())}
 	result.Streams, result.PastDays = status.Streams(rows, s.Now())
-	if len(q.Words) == 0 && q.Channel == "" {
+	if len(request.Words) == 0 && request.Channel == "" {
 		result.Streams = append(result.Streams, Unfollowed(ctx, s, result.Streams)...)
 	}
 	return result, nil
@@ -70,7 +70,7 @@ func (r StatusResult) Problem() error {
 
 // Advice returns what the operator should do for the deployment itself, a line each. rows are
 // those of all its boxes. remote says that the files of this machine are not the reader's.
-func Advice(o *repo.Snapshot, rows []status.Row, remote bool) []string {
+func Advice(s *repo.Snapshot, rows []status.Row, remote bool) []string {
 	var out []string
 	fresh := map[string]bool{}
 	for _, r := range rows {
@@ -85,7 +85,7 @@ func Advice(o *repo.Snapshot, rows []status.Row, remote bool) []string {
 	}
 	if len(rows) == 0 {
 		file := "the deployment file"
-		if own := o.Home.File(); own != "" && !remote {
+		if own := s.Home.File(); own != "" && !remote {
 			file = own
 		}
 		out = append(out, "No box has reported yet. On each box, run 'sluice enroll' with a copy of "+file)
@@ -94,26 +94,26 @@ func Advice(o *repo.Snapshot, rows []status.Row, remote bool) []string {
 		out = append(out, fmt.Sprintf("Boxes that nobody has accepted yet: %d. If you know them, run 'sluice trust accept'",
 			len(fresh)))
 	}
-	if warning := rotate.NoSpare(o.Trust.Document); warning != "" {
+	if warning := rotate.NoSpare(s.Trust.Document); warning != "" {
 		out = append(out, warning)
 	}
-	if _, err := os.Lstat(o.Home.Recovery()); o.Home.Dir != "" && err == nil && !remote {
+	if _, err := os.Lstat(s.Home.Recovery()); s.Home.Dir != "" && err == nil && !remote {
 		out = append(out, fmt.Sprintf("The recovery key is still on this machine: print %q, and move it away",
-			o.Home.Recovery()))
+			s.Home.Recovery()))
 	}
 	return out
 }
 
 // Unfollowed returns what is promoted where no box follows it.
-func Unfollowed(ctx context.Context, o *repo.Snapshot, followed []status.Stream) (out []status.Stream) {
-	all, err := o.Targets(ctx)
+func Unfollowed(ctx context.Context, snapshot *repo.Snapshot, followed []status.Stream) (out []status.Stream) {
+	all, err := snapshot.Targets(ctx)
 	if err != nil { // then whoever looks has heard of it already
 		return nil
 	}
 	all = slices.DeleteFunc(all, func(t contract.Target) bool {
 		return t.Component == layout.Box || slices.ContainsFunc(followed, func(s status.Stream) bool { return s.Target == t })
 	})
-	shown, errs := o.Heads(ctx, all...)
+	shown, errs := snapshot.Heads(ctx, all...)
 	for i, p := range shown {
 		if errs[i] == nil && !p.PromotedAt.IsZero() {
 			out = append(out, status.Stream{Target: all[i], Release: p.Payload.Current.Version, Since: p.PromotedAt.Time})
@@ -123,13 +123,13 @@ func Unfollowed(ctx context.Context, o *repo.Snapshot, followed []status.Stream)
 }
 
 // Survey looks at all boxes.
-func Survey(ctx context.Context, o *repo.Snapshot) status.Survey {
-	s := status.Survey{Deployment: o.Trust.Document.Deployment, Store: o.Store.String(), At: o.Now()}
-	rows, err := o.Rows(ctx)
+func Survey(ctx context.Context, snapshot *repo.Snapshot) status.Survey {
+	s := status.Survey{Deployment: snapshot.Trust.Document.Deployment, Store: snapshot.Store.String(), At: snapshot.Now()}
+	rows, err := snapshot.Rows(ctx)
 	if s.Err = cmp.Or(err, ctx.Err()); s.Err != nil { // a look that is cut short has rows, which can't be read
 		return s
 	}
-	s.Trust = o.Trust
+	s.Trust = snapshot.Trust
 	return s.WithRows(rows)
 }
 

@@ -104,37 +104,37 @@ const CurrentFile = "current.json"
 
 // since returns when the current release came to the channel. Promoting it again changes nothing. It is never before
 // this machine first found it there: the signed times may be those of a thief, which somebody has signed since then.
-func since(ctx context.Context, o *repo.Snapshot, s repo.Head) (contract.Time, error) {
-	if o.Home.Dir == "" {
+func since(ctx context.Context, s *repo.Snapshot, head repo.Head) (contract.Time, error) {
+	if s.Home.Dir == "" {
 		return contract.Time{}, outcome.Config("-min-age counts from when this machine first saw the release, and it " +
 			"remembers nothing: run 'sluice join' first")
 	}
-	at := s.PromotedAt
-	for _, a := range s.Payload.Audit {
-		if a.To != string(s.Payload.Current.Version) {
+	at := head.PromotedAt
+	for _, a := range head.Payload.Audit {
+		if a.To != string(head.Payload.Current.Version) {
 			break
 		}
 		at = a.At
 	}
-	release, err := o.Home.Lock(ctx)
+	release, err := s.Home.Lock(ctx)
 	if err != nil {
 		return at, err
 	}
 	defer release()
-	last, err := o.Home.Ages(CurrentFile)
+	last, err := s.Home.Ages(CurrentFile)
 	if err != nil {
 		return at, err
 	}
-	here := s.Target().String() + "/"
-	current, releases := here+string(repo.ReleaseDigest(s.Payload.Current)), []string{}
+	here := head.Target().String() + "/"
+	current, releases := here+string(repo.ReleaseDigest(head.Payload.Current)), []string{}
 	for name := range last.Since { // one for each target
 		if !strings.HasPrefix(name, here) {
 			releases = append(releases, name)
 		}
 	}
-	next := profile.Aged(last, append(releases, current), contract.At(o.Now()))
+	next := profile.Aged(last, append(releases, current), contract.At(s.Now()))
 	if found := next.Since[current]; found.After(at.Time) {
 		at = found
 	}
-	return at, userfile.Disk.WriteFile(o.Home.Path(CurrentFile), next.Encode(), 0o600)
+	return at, userfile.Disk.WriteFile(s.Home.Path(CurrentFile), next.Encode(), 0o600)
 }

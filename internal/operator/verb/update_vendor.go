@@ -128,14 +128,14 @@ const forgotten = 30 * 24 * time.Hour
 
 // NeededPlatforms returns the platforms of the boxes that follow a component, or of all boxes
 // if none does. It is empty if no box has reported yet.
-func NeededPlatforms(ctx context.Context, o *repo.Snapshot, c contract.Component) ([]contract.Platform, error) {
-	beats, err := o.TrustedHeartbeats(ctx)
+func NeededPlatforms(ctx context.Context, s *repo.Snapshot, c contract.Component) ([]contract.Platform, error) {
+	beats, err := s.TrustedHeartbeats(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var followers, all []contract.Platform
 	for _, b := range beats {
-		if age, _ := b.Age(o.Now()); b.Err != nil || age > forgotten {
+		if age, _ := b.Age(s.Now()); b.Err != nil || age > forgotten {
 			continue
 		}
 		all = append(all, b.Platform)

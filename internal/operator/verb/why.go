@@ -17,22 +17,22 @@ import (
 )
 
 // StatusOf is Status of one box, by its label or as FLEET/LABEL. It reads only what that needs.
-func StatusOf(ctx context.Context, o *repo.Snapshot, name string) ([]status.Row, error) {
+func StatusOf(ctx context.Context, s *repo.Snapshot, name string) ([]status.Row, error) {
 	label, err := contract.Parse[contract.Label](name[strings.LastIndex(name, "/")+1:])
 	var rows []status.Row
 	if err == nil {
-		b, err := o.Heartbeat(ctx, label)
+		b, err := s.Heartbeat(ctx, label)
 		if err != nil {
 			return nil, err
 		}
 		if !store.IsNotExist(b.Err) {
-			rows = o.RowsOf(ctx, []heartbeats.Heartbeat{b})
+			rows = s.RowsOf(ctx, []heartbeats.Heartbeat{b})
 		}
 	}
 	if len(rows) > 0 && (rows[0].Label == name || rows[0].Fleet+"/"+rows[0].Label == name) {
 		return rows, nil
 	}
-	all, err := o.Rows(ctx)
+	all, err := s.Rows(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -42,19 +42,19 @@ func StatusOf(ctx context.Context, o *repo.Snapshot, name string) ([]status.Row,
 
 // Logs returns what the services that failed on a box logged last; "" if there is nothing. Only
 // the keys that could sign pointers when the box published it can read it.
-func Logs(ctx context.Context, o *repo.Snapshot, label contract.Label) (string, error) {
-	object, err := o.Store.Get(ctx, contract.LogsKey(label), contract.MaxReport, "")
+func Logs(ctx context.Context, s *repo.Snapshot, label contract.Label) (string, error) {
+	object, err := s.Store.Get(ctx, contract.LogsKey(label), contract.MaxReport, "")
 	if store.IsNotExist(err) {
 		return "", nil
 	}
 	if err != nil {
 		return "", err
 	}
-	known, err := o.Roster(ctx)
+	known, err := s.Roster(ctx)
 	if err != nil {
 		return "", err
 	}
-	box, err := o.Reader().Keys(ctx, known, label)
+	box, err := s.Reader().Keys(ctx, known, label)
 	if err != nil {
 		return "", err
 	}
@@ -62,10 +62,10 @@ func Logs(ctx context.Context, o *repo.Snapshot, label contract.Label) (string, 
 	if err != nil {
 		return "", err
 	}
-	if len(o.Keys) == 0 {
+	if len(s.Keys) == 0 {
 		return "", outcome.Config("they are encrypted: give your signing key, with -key")
 	}
-	own, err := seal.Keys(o.Keys...)
+	own, err := seal.Keys(s.Keys...)
 	if err != nil {
 		return "", err
 	}
