@@ -115,7 +115,9 @@ func makeDelta(ctx context.Context, s *repo.Snapshot, u repo.Upload, platform co
 		return d, err
 	}
 	defer os.RemoveAll(dir)
-	was, is, proof := filepath.Join(dir, "old"), filepath.Join(dir, "new"), filepath.Join(dir, "proof")
+	was := filepath.Join(dir, "old")
+	is := filepath.Join(dir, "new")
+	proof := filepath.Join(dir, "proof")
 	if err := cmp.Or(os.Mkdir(was, 0o700), os.Mkdir(is, 0o700), os.Mkdir(proof, 0o700),
 		unpack(ctx, s, old, was), unpack(ctx, s, a, is)); err != nil {
 		return d, err

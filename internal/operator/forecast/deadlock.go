@@ -71,7 +71,9 @@ func CheckDeadlock(ctx context.Context, s *repo.Snapshot, plans []repo.Upload, c
 		}
 		return m
 	}
-	boxes, seen, counts := map[string][]*status.Row{}, map[[5]string]bool{}, status.Trusted(rows)
+	boxes := map[string][]*status.Row{}
+	seen := map[[5]string]bool{}
+	counts := status.Trusted(rows)
 	for i := range rows {
 		if counts(rows[i]) {
 			boxes[rows[i].Label] = append(boxes[rows[i].Label], &rows[i])
@@ -88,7 +90,8 @@ func CheckDeadlock(ctx context.Context, s *repo.Snapshot, plans []repo.Upload, c
 					continue
 				}
 				seen[key] = true
-				a, b := moving(own), moving(other)
+				a := moving(own)
+				b := moving(other)
 				if err := cmp.Or(deadlock(a, b), deadlock(b, a)); err != nil {
 					return fmt.Errorf("%w. Such a box is %s", err, label)
 				}

@@ -193,7 +193,8 @@ func refusal(e Effect, code reason.Code, detail string) Effect {
 
 // ofSetup returns the effects of a new setup on the components of a box.
 func (f *forecaster) ofSetup(ctx context.Context, b boxView) (effects []Effect) {
-	had, has := b.has.For(b.label).Components(), b.gets.For(b.label).Components()
+	had := b.has.For(b.label).Components()
+	has := b.gets.For(b.label).Components()
 	components := slices.Concat(slices.Collect(maps.Keys(had)), slices.Collect(maps.Keys(has)))
 	for _, r := range b.rows {
 		components = append(components, contract.Component(r.Component))
@@ -201,7 +202,8 @@ func (f *forecaster) ofSetup(ctx context.Context, b boxView) (effects []Effect) 
 	slices.Sort(components)
 	for _, c := range slices.Compact(components) {
 		r, reported := b.row(c)
-		was, is := channelOf(c, had), channelOf(c, has)
+		was := channelOf(c, had)
+		is := channelOf(c, has)
 		// The owner of a box can choose another channel, or do without a component.
 		pinned := reported && r.Channel != "" && r.Channel != string(was) && r.Channel != string(is) ||
 			!reported && had[c] != "" && b.running(layout.Box) == b.setups[0].Version
@@ -264,7 +266,8 @@ func (f *forecaster) revalue(ctx context.Context, b boxView, r *status.Row) (_ E
 		if read == nil {
 			return false
 		}
-		before, after := f.build(read, b.has, b.label), f.build(read, b.gets, b.label)
+		before := f.build(read, b.has, b.label)
+		after := f.build(read, b.gets, b.label)
 		return before.values != after.values || after.unfit != nil && before != after
 	}
 	var next Effect

@@ -73,7 +73,8 @@ func Retries(ctx context.Context, s *repo.Snapshot, ch contract.Channel, before,
 	rows []status.Row) (out []string) {
 	failed := map[contract.Target][]status.Row{}
 	for _, r := range rows {
-		label, c := contract.Label(r.Label), contract.Component(r.Component)
+		label := contract.Label(r.Label)
+		c := contract.Component(r.Component)
 		if r.Kind != ch || r.State != status.RolledBack && r.State != status.RollbackFailed || r.Pointer == nil {
 			continue
 		}

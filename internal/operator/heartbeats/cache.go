@@ -90,7 +90,9 @@ func (c *Cache) recall(under string) cacheContent {
 	if c.under == under {
 		return c.looks
 	}
-	c.under, c.looks, c.unkept = under, cacheContent{}, 0
+	c.under = under
+	c.looks = cacheContent{}
+	c.unkept = 0
 	if h.Dir == "" {
 		return c.looks
 	}
@@ -168,7 +170,8 @@ func (content cacheContent) encode(seal hash.Hash) ([]byte, error) {
 		if k.Ditto {
 			k.Heard.Beat.What.Speaks = nil
 		}
-		last, err = speaks, out.Encode(&k)
+		last = speaks
+		err = out.Encode(&k)
 	}
 	seal.Write(data.Bytes())
 	return seal.Sum(data.Bytes()), err
@@ -176,7 +179,8 @@ func (content cacheContent) encode(seal hash.Hash) ([]byte, error) {
 
 // decodeCache is the reverse of encode.
 func decodeCache(data []byte) (cacheContent, error) {
-	l, in := cacheContent{Boxes: map[contract.Label]cacheEntry{}}, gob.NewDecoder(bytes.NewReader(data))
+	l := cacheContent{Boxes: map[contract.Label]cacheEntry{}}
+	in := gob.NewDecoder(bytes.NewReader(data))
 	if err := in.Decode(&l.Listed); err != nil {
 		return l, err
 	}
@@ -191,7 +195,8 @@ func decodeCache(data []byte) (cacheContent, error) {
 		if k.Ditto {
 			k.Heard.Beat.What.Speaks = last
 		}
-		last, l.Boxes[k.Label] = k.Heard.Beat.What.Speaks, k.Heard
+		last = k.Heard.Beat.What.Speaks
+		l.Boxes[k.Label] = k.Heard
 	}
 }
 

@@ -82,9 +82,11 @@ func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 	if err != nil {
 		return nil, err
 	}
-	all, fresh := cacheContent{cached[contract.Digest]{ETag: listed.ETag, What: listed.Sum},
-		make(map[contract.Label]cacheEntry, len(answers))}, 0
-	beats, there := make([]Heartbeat, 0, len(answers)), make(map[contract.Label]bool, len(answers))
+	all := cacheContent{cached[contract.Digest]{ETag: listed.ETag, What: listed.Sum},
+		make(map[contract.Label]cacheEntry, len(answers))}
+	fresh := 0
+	beats := make([]Heartbeat, 0, len(answers))
+	there := make(map[contract.Label]bool, len(answers))
 	for _, a := range answers {
 		label := a.beat.Box
 		there[label] = true
@@ -114,7 +116,8 @@ func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 // keepNewBoxes copies the keys of the boxes that nobody has accepted to the home, for a restore, if there are others
 // than at the last look.
 func (r Reader) keepNewBoxes(before, now cacheContent) {
-	keys, changed := map[contract.Label]contract.BoxKeys{}, false
+	keys := map[contract.Label]contract.BoxKeys{}
+	changed := false
 	for label, box := range now.Boxes {
 		if box.Keys.ETag != "" {
 			keys[label] = box.Keys.What
@@ -136,7 +139,8 @@ func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 	defer stop(nil)
 	var all sync.WaitGroup
 	var strange []string
-	next, seen := make(chan *listedBeat, maxQueued), map[contract.Label]bool{}
+	next := make(chan *listedBeat, maxQueued)
+	seen := map[contract.Label]bool{}
 	all.Go(func() {
 		defer close(next)
 		err := r.Store.Entries(ctx, contract.StatusPrefix, func(e store.Entry) {
@@ -187,7 +191,8 @@ func (r Reader) One(ctx context.Context, listed Roster, label contract.Label) He
 	h := verifier{Reader: r, listed: listed.Boxes}
 	b, _ := h.verify(ctx, store.Entry{Key: contract.StatusKey(label)})
 	if box, there := listed.Payload.Boxes[label]; there && store.IsNotExist(b.Err) {
-		b.Accepted, b.Err = box, ErrSilent
+		b.Accepted = box
+		b.Err = ErrSilent
 	}
 	return b
 }
@@ -280,7 +285,8 @@ func (v *verifier) verify(ctx context.Context, e store.Entry) (b Heartbeat, now 
 	if skew, _ := v.Store.Skew(); !b.Written.IsZero() {
 		b.Written = b.Written.Add(skew)
 	}
-	b.Heartbeat, b.Accepted = now.Beat.What, v.listed.Payload.Boxes[b.Box]
+	b.Heartbeat = now.Beat.What
+	b.Accepted = v.listed.Payload.Boxes[b.Box]
 	return b, now
 }
 

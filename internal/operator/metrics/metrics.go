@@ -100,7 +100,8 @@ func (g gauges) addDocuments(s status.Survey) {
 	}
 	set(expiry, s.Trust.Document.Payload.ExpiresAt, "trust", "", "")
 	for _, p := range s.Pointers() {
-		component, channel := string(p.Component), string(p.Channel)
+		component := string(p.Component)
+		channel := string(p.Channel)
 		set(promote, p.PromotedAt, component, channel, string(p.Payload.Current.Version))
 		set(expiry, p.Payload.ExpiresAt, "pointer", component, channel)
 		isRollback := func(a contract.Audit) bool { return a.Action == contract.ActionRollback }

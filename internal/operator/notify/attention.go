@@ -53,7 +53,8 @@ func (n *news) attention() {
 
 // observeBoxes ends the episodes that are over.
 func (n *news) observeBoxes() {
-	causes, unheard := map[subject][]reason.Code{}, map[string]bool{}
+	causes := map[subject][]reason.Code{}
+	unheard := map[string]bool{}
 	for i := range n.Rows {
 		r := &n.Rows[i]
 		if codes := r.Causes(); len(codes) > 0 {
@@ -165,7 +166,8 @@ func sortedNames(rows []*status.Row) []string {
 
 // tellCauses adds the event for causes that the same boxes have.
 func (n *news) tellCauses(group []cause, due map[cause][]*status.Row) {
-	first, names := due[group[0]][0], sortedNames(due[group[0]])
+	first := due[group[0]][0]
+	names := sortedNames(due[group[0]])
 	if group[0] == silence {
 		n.alarm(Event{Event: EventSilent, Do: "sluice status",
 			Text: fmt.Sprintf("No heartbeat for %d minutes from %s", int(status.SilentAfter.Minutes()),

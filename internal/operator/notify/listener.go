@@ -69,7 +69,10 @@ func Command(line string) Listener {
 		ctx, cancel := context.WithTimeout(ctx, commandTime)
 		defer cancel()
 		c := exec.CommandContext(ctx, "/bin/sh", "-c", line)
-		c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = bytes.NewReader(event), os.Stderr, os.Stderr, time.Second
+		c.Stdin = bytes.NewReader(event)
+		c.Stdout = os.Stderr
+		c.Stderr = os.Stderr
+		c.WaitDelay = time.Second
 		if err := c.Run(); err != nil {
 			return fmt.Errorf("the command of -exec: %w", errors.Join(err, ctx.Err()))
 		}

@@ -47,7 +47,8 @@ type news struct {
 
 // add adds an event about boxes or documents.
 func (n *news) add(e Event, names []string) {
-	e.At, e.Store = n.now, n.Store
+	e.At = n.now
+	e.Store = n.Store
 	n.events = append(n.events, e.about(names))
 }
 
@@ -106,7 +107,8 @@ func (n *news) store() {
 	case !hadBoxes && len(n.Rows) > 0:
 		n.marks[markBoxes] = n.now
 	}
-	store, cause := subject{}, []reason.Code{reason.Store}
+	store := subject{}
+	cause := []reason.Code{reason.Store}
 	wasLost := n.episodes[store].open()
 	if lost == nil {
 		n.observe(store, nil)

@@ -28,7 +28,8 @@ type failure struct {
 func (f failure) with(r *status.Row, why reason.Text) failure {
 	f.names = append(f.names, r.Name())
 	if f.first == nil || r.Name() < f.first.Name() {
-		f.first, f.why = r, why
+		f.first = r
+		f.why = why
 	}
 	return f
 }
@@ -86,9 +87,11 @@ func (n *news) toldAsAttention(r *status.Row, e contract.Ended) bool {
 func (n *news) promotes() {
 	failures := n.failures()
 	for _, p := range n.Pointers() {
-		target, audit := p.Target(), p.Payload.Audit
+		target := p.Target()
+		audit := p.Payload.Audit
 		for age := len(audit) - 1; age > 0; age-- {
-			past, next := audit[age], audit[age-1]
+			past := audit[age]
+			next := audit[age-1]
 			if !next.At.After(n.marks[markSince].Time) {
 				continue
 			}

@@ -125,7 +125,8 @@ func decodeEpisode(told contract.Time, fields []string) (_ subject, e episode, o
 	if err == nil && fields[3] != emptyField {
 		e.calm, err = contract.Parse[contract.Time](fields[3])
 	}
-	e.told, e.times = told, times
+	e.told = told
+	e.times = times
 	for _, code := range fields[fixed:] {
 		e.causes = append(e.causes, reason.Code(code))
 	}

@@ -64,7 +64,8 @@ func (h *Home) RememberPromote(ctx context.Context, set trust.Set, p trust.Point
 		return err
 	}
 	counting := set.Counting(p.Component, seen)
-	last, water := counting.Channels[p.Channel], p.Water()
+	last := counting.Channels[p.Channel]
+	water := p.Water()
 	if last.PromotedAt.After(water.PromotedAt.Time) || last.PromotedAt.Equal(water.PromotedAt.Time) &&
 		last.Trust == water.Trust {
 		return nil

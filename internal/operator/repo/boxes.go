@@ -104,12 +104,15 @@ func (s *Snapshot) show(ctx context.Context, known status.PointerStates, beats [
 		for name, c := range b.Components {
 			t := contract.Target{Component: name, Channel: contract.Channel(c.Channel)}
 			if _, there := known[t]; !there && b.Err == nil && t.Channel.Valid() {
-				known[t], targets = status.PointerState{}, append(targets, t)
+				known[t] = status.PointerState{}
+				targets = append(targets, t)
 			}
 		}
 	}
 	for i, read := range s.read(ctx, targets...) {
-		t, p, err := targets[i], read.pointer, read.err
+		t := targets[i]
+		p := read.pointer
+		err := read.err
 		var upgrade *contract.UpgradeError
 		if core, cerr := contract.DecodeCore(read.object.Data); cerr == nil && errors.As(err, &upgrade) {
 			err = fmt.Errorf("%w (%s on %s, promoted at %s)", upgrade, core.Component, core.Channel, core.PromotedAt)

@@ -88,12 +88,14 @@ func (s *Snapshot) read(ctx context.Context, targets ...contract.Target) []readP
 		}
 	}
 	parallel.Each(len(unread), func(n int) {
-		t, p := targets[unread[n]], &all[unread[n]]
+		t := targets[unread[n]]
+		p := &all[unread[n]]
 		key := contract.PointerKey(t.Component, t.Channel, contract.WrittenMajor)
 		p.object, p.err = s.Store.Get(ctx, key, contract.MaxEnvelope, "")
 	})
 	for _, i := range unread {
-		t, p := targets[i], &all[i]
+		t := targets[i]
+		p := &all[i]
 		if p.err == nil {
 			p.pointer, p.err = s.Trust.Pointer(p.object.Data, t.Component, t.Channel)
 		} else if store.IsNotExist(p.err) {
@@ -118,7 +120,8 @@ func (s *Snapshot) Head(ctx context.Context, t contract.Target) (Head, error) {
 
 // Heads is Head for several targets. It takes as long as for one.
 func (s *Snapshot) Heads(ctx context.Context, targets ...contract.Target) ([]Head, []error) {
-	shown, errs := make([]Head, len(targets)), make([]error, len(targets))
+	shown := make([]Head, len(targets))
+	errs := make([]error, len(targets))
 	for i, p := range s.read(ctx, targets...) {
 		shown[i], errs[i] = s.head(targets[i], p)
 	}
@@ -129,7 +132,8 @@ func (s *Snapshot) Heads(ctx context.Context, targets ...contract.Target) ([]Hea
 func (snapshot *Snapshot) head(t contract.Target, read readPointer) (Head, error) {
 	none := Head{Pointer: contract.Pointer{Envelope: contract.One, Component: t.Component, Channel: t.Channel,
 		Payload: contract.PointerPayload{History: []contract.Release{}, Audit: []contract.Audit{}}}}
-	p, err := read.pointer, read.err
+	p := read.pointer
+	err := read.err
 	none.etag = read.object.ETag
 	none.replacing = snapshot.replacing
 	switch {

@@ -102,11 +102,13 @@ func renew(p *contract.PointerPayload, life *time.Duration, now time.Time) {
 		length = *life
 	}
 	if length == 0 {
-		p.ExpiresAt, p.RefreshedAt = contract.Time{}, contract.Time{}
+		p.ExpiresAt = contract.Time{}
+		p.RefreshedAt = contract.Time{}
 		return
 	}
 	if life == nil && now.Before(p.RefreshedAt.Time) {
 		now = p.RefreshedAt.Time
 	}
-	p.RefreshedAt, p.ExpiresAt = contract.At(now), contract.At(now.Add(length))
+	p.RefreshedAt = contract.At(now)
+	p.ExpiresAt = contract.At(now.Add(length))
 }

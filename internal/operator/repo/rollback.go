@@ -48,7 +48,8 @@ func (s *Snapshot) LastUpdate(ctx context.Context, ch contract.Channel) ([]Head,
 	for _, shown := range all {
 		i := slices.IndexFunc(shown.Payload.Audit, func(a contract.Audit) bool { return a.Action == contract.ActionPromote })
 		if i >= 0 && shown.PromotedAt.After(last.Time) { // a rollback belongs to the promote that it undoes
-			last, update = shown.PromotedAt, shown.Payload.Audit[i]
+			last = shown.PromotedAt
+			update = shown.Payload.Audit[i]
 		}
 	}
 	if last.IsZero() {
@@ -108,7 +109,8 @@ func (r Rollback) Leaves(p contract.PointerPayload, i int) []contract.Version {
 	if !r.WithData {
 		return nil
 	}
-	to, left := p.Current.Version, append([]contract.Version{p.Current.Version}, status.Undone(p)...)
+	to := p.Current.Version
+	left := append([]contract.Version{p.Current.Version}, status.Undone(p)...)
 	if i >= 0 {
 		to = p.History[i].Version
 		for _, e := range p.History[:i] {

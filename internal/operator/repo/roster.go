@@ -64,7 +64,8 @@ func (s *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartb
 	none := func() contract.Boxes {
 		return contract.Boxes{Payload: contract.BoxesPayload{Boxes: map[contract.Label]contract.AcceptedBox{}}}
 	}
-	own, theirs.Boxes = none(), none()
+	own = none()
+	theirs.Boxes = none()
 	var data []byte
 	if s.Home.Dir != "" {
 		var err error
@@ -79,14 +80,16 @@ func (s *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartb
 			own = b
 		}
 	})
-	unless, last := "", s.Reader().LastRoster()
+	unless := ""
+	last := s.Reader().LastRoster()
 	if last.Sum == contract.Sum(data) {
 		unless = last.ETag
 	}
 	object, err := s.Store.Get(ctx, contract.BoxesKey, contract.MaxBoxes, unless)
 	checking.Wait()
 	if errors.Is(err, store.ErrNotModified) {
-		object.Data, err = data, nil
+		object.Data = data
+		err = nil
 	}
 	if store.IsNotExist(err) {
 		return own, theirs, nil
@@ -94,7 +97,8 @@ func (s *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartb
 	if err != nil {
 		return own, theirs, err
 	}
-	theirs.ETag, theirs.Sum = object.ETag, contract.Sum(object.Data)
+	theirs.ETag = object.ETag
+	theirs.Sum = contract.Sum(object.Data)
 	list := own
 	if own.PromotedAt.IsZero() || !bytes.Equal(object.Data, data) { // the list of a large fleet takes long to check
 		list, err = s.Trust.Boxes(object.Data)

@@ -125,7 +125,8 @@ func (s *Snapshot) sign(ctx context.Context, head Head, c change) (next contract
 // promoteTime returns the time for the next promote: the planned one, or now. It is newer than the last, even if this
 // clock went backwards, because boxes refuse anything else as a replay.
 func (s *Snapshot) promoteTime(head Head, planned time.Time) (time.Time, error) {
-	t, now := head.Target(), planned
+	t := head.Target()
+	now := planned
 	if now.IsZero() {
 		now = s.Now()
 	}

@@ -59,7 +59,8 @@ func ReadBundles(files []string, now time.Time) (Upload, error) {
 		}
 		m := info.Manifest
 		if p.Component == "" {
-			p.Component, p.Release.Version = m.Component, m.Version
+			p.Component = m.Component
+			p.Release.Version = m.Version
 		}
 		if m.Component != p.Component || m.Version != p.Release.Version {
 			return p, outcome.Usage("%q is %s %s, but the first bundle is %s %s: promote one version at a time", file,

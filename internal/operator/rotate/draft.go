@@ -114,7 +114,9 @@ func Edit(ctx context.Context, s *repo.Snapshot, d *Draft, change func(*contract
 	if p.Floors, err = s.Floors(ctx, d.Document.PromotedAt); err != nil {
 		return err
 	}
-	p.Families, p.Keys, p.Only = maps.Clone(p.Families), maps.Clone(p.Keys), maps.Clone(p.Only)
+	p.Families = maps.Clone(p.Families)
+	p.Keys = maps.Clone(p.Keys)
+	p.Only = maps.Clone(p.Only)
 	if err := change(p); err != nil {
 		return err
 	}

@@ -51,7 +51,8 @@ func Prepare(ctx context.Context, s *repo.Snapshot, d Draft, strand bool) (*Publ
 	if n := d.Document.Payload.Number; n < 2 {
 		return nil, outcome.Config("trust document %d is made by 'sluice init': publish the next one", n)
 	}
-	p, now := &Publication{Snapshot: s, before: s.Trust, data: d.Envelope.Encode()}, s.Now()
+	p := &Publication{Snapshot: s, before: s.Trust, data: d.Envelope.Encode()}
+	now := s.Now()
 	if s.Trust.Number == d.Document.Payload.Number { // an earlier run was interrupted after the first step
 		if !bytes.Equal(s.Trust.Document.Encode(), d.Document.Encode()) { // the signatures may differ
 			return nil, outcome.Config("the store already has another trust document %d: remove the file, and begin again",
@@ -61,7 +62,9 @@ func Prepare(ctx context.Context, s *repo.Snapshot, d Draft, strand bool) (*Publ
 		if err != nil {
 			return nil, fmt.Errorf("reading the trust document before this one: %w", err)
 		}
-		p.published, p.before, p.Set = true, before, s.Trust
+		p.published = true
+		p.before = before
+		p.Set = s.Trust
 	} else {
 		err := follows(d, s.Trust)
 		if err == nil {
@@ -130,8 +133,10 @@ func (p *Publication) signBoxes(ctx context.Context) error {
 	if still, err := after.Roster(ctx); err != nil || !still.PromotedAt.Before(list.PromotedAt.Time) {
 		return err
 	}
-	p.Boxes, p.Strange = len(list.Payload.Boxes), p.Home.Unconfirmed(list.Boxes)
-	p.boxes, p.etag = trust.Sign(contract.BoxesLadder, list.Encode(), p.Keys...).Encode(), list.ETag
+	p.Boxes = len(list.Payload.Boxes)
+	p.Strange = p.Home.Unconfirmed(list.Boxes)
+	p.boxes = trust.Sign(contract.BoxesLadder, list.Encode(), p.Keys...).Encode()
+	p.etag = list.ETag
 	if _, err := p.Set.Boxes(p.boxes); err != nil {
 		return outcome.Config("the list of accepted boxes would no longer count: %w. Use -key to give the keys that sign it "+
 			"again", err)
@@ -145,7 +150,8 @@ func (p *Publication) survey(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	p.Anew, p.Skipped = nil, nil
+	p.Anew = nil
+	p.Skipped = nil
 	for _, key := range listed {
 		c, ch, _, ok := contract.ParsePointerKey(key)
 		if !ok {

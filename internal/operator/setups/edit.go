@@ -34,7 +34,8 @@ func Pack(setup contract.Setup, secrets repo.Secrets, dir string, now time.Time)
 			return repo.Upload{}, &outcome.UsageError{Err: err}
 		}
 	}
-	disk, tree := &durable.Disk{}, filepath.Join(dir, "tree")
+	disk := &durable.Disk{}
+	tree := filepath.Join(dir, "tree")
 	version := now.UTC().Format("2006-01-02.1504.") + strings.ToLower(rand.Text()[:6])
 	m := contract.Manifest{Schema: contract.One, Component: layout.Box, Version: contract.Version(version),
 		Platform: contract.Any, Files: []contract.File{},
@@ -74,7 +75,8 @@ func Edit(setup contract.Setup, label contract.Label, lines []string) (contract.
 	if out[label] == nil {
 		out[label] = contract.Section{}
 	}
-	section, all := out[label], contract.Section{}
+	section := out[label]
+	all := contract.Section{}
 	if label != "" {
 		all = out[""]
 	}

@@ -14,7 +14,8 @@ import (
 // Changes returns what each change of component box has changed, by its index; nothing of one whose releases
 // can't be read, or for which nothing vouches any more.
 func Changes(ctx context.Context, snapshot *repo.Snapshot, changes []status.Change) map[int][]string {
-	out, setups := map[int][]string{}, map[contract.Target]map[string]contract.Setup{}
+	out := map[int][]string{}
+	setups := map[contract.Target]map[string]contract.Setup{}
 	for i, c := range changes {
 		t := contract.Target{Component: c.Component, Channel: c.Channel}
 		if c.Component != layout.Box {
@@ -34,7 +35,8 @@ func Changes(ctx context.Context, snapshot *repo.Snapshot, changes []status.Chan
 				setups[t][version] = formerSetup(ctx, snapshot, t, contract.Version(version))
 			}
 		}
-		before, after := setups[t][c.From], setups[t][c.To]
+		before := setups[t][c.From]
+		after := setups[t][c.To]
 		if before != nil && after != nil {
 			out[i] = Differences(before, after)
 		}

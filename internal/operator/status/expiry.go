@@ -45,7 +45,8 @@ func Expiring(rows []Row, set trust.Set, now time.Time) []Expiry {
 func Expiries(rows []Row, set trust.Set, now time.Time) []string {
 	var out []string
 	for _, e := range Expiring(rows, set, now) {
-		at, left := e.At.Format(time.RFC3339), e.At.Sub(now).Round(time.Minute)
+		at := e.At.Format(time.RFC3339)
+		left := e.At.Sub(now).Round(time.Minute)
 		line := fmt.Sprintf("%s expires in %s, at %s: %s", e.What, left, at, e.Do)
 		if left <= 0 {
 			line = fmt.Sprintf("%s expired at %s, boxes install nothing from it: %s", e.What, at, e.Do)

@@ -37,7 +37,9 @@ func CountOutcomes(changes []Change, rows []Row, current []contract.Pointer) {
 		change int
 		label  string
 	}
-	index, why, sizes := map[promote]int{}, map[int]map[string]int{}, map[int][]int64{}
+	index := map[promote]int{}
+	why := map[int]map[string]int{}
+	sizes := map[int][]int64{}
 	for i, c := range changes {
 		index[promote{contract.Target{Component: c.Component, Channel: c.Channel}, c.To, c.At.String()}] = i
 	}

@@ -98,7 +98,10 @@ func ByBox(rows []Row) []Row {
 				continue
 			}
 			told[r.Label] = true
-			r.Component, r.Channel, r.Running, r.Target = "", "", "", ""
+			r.Component = ""
+			r.Channel = ""
+			r.Running = ""
+			r.Target = ""
 		}
 		out = append(out, r)
 	}
@@ -112,12 +115,14 @@ func Troubles(rows []Row) [][]Row {
 		code                                reason.Code
 		state                               State
 	}
-	found, at := [][]Row{}, map[trouble]int{}
+	found := [][]Row{}
+	at := map[trouble]int{}
 	for _, r := range rows {
 		t := trouble{r.Component, r.Channel, r.Running, r.Target, r.Code(), r.State}
 		i, known := at[t]
 		if !known {
-			i, found = len(found), append(found, nil)
+			i = len(found)
+			found = append(found, nil)
 			at[t] = i
 		}
 		found[i] = append(found[i], r)

@@ -25,7 +25,8 @@ const (
 func Rolls(before, after contract.Setup) Parts {
 	rolls := Parts{}
 	for _, label := range slices.Concat(slices.Collect(maps.Keys(before)), slices.Collect(maps.Keys(after))) {
-		was, is := before.For(label), after.For(label)
+		was := before.For(label)
+		is := after.For(label)
 		for _, c := range slices.Concat(slices.Collect(maps.Keys(was.Components())),
 			slices.Collect(maps.Keys(is.Components()))) {
 			switch {

@@ -14,7 +14,8 @@ func Trusted(rows []Row) func(Row) bool {
 
 // Untaken reports whether boxes have given up what a pointer promotes, and none runs it.
 func Untaken(p contract.Pointer, rows []Row) bool {
-	failed, counts := false, Trusted(rows)
+	failed := false
+	counts := Trusted(rows)
 	for _, r := range rows {
 		if !counts(r) || !r.Follows(p.Target()) {
 			continue

@@ -111,7 +111,8 @@ func Rows(beats []heartbeats.Heartbeat, pointers PointerStates, now time.Time) [
 			r := newRow(b, name, c, p.Pointer, now)
 			r.At = at
 			if p.Err != nil {
-				r.State, r.Reason = Unreadable, UnreadableReason(p.Err)
+				r.State = Unreadable
+				r.Reason = UnreadableReason(p.Err)
 			}
 			rows = append(rows, r)
 		}

@@ -80,7 +80,9 @@ func newRow(beat heartbeats.Heartbeat, name contract.Component, c contract.Compo
 	}
 	r.goesNext = c.Gone && !c.Held && c.Pending == "" && r.Revives() // older pipelines don't say what a removal waits for
 	if p != nil {
-		r.Target, r.promoted, r.Pointer = string(p.Payload.Current.Version), p.PromotedAt, p
+		r.Target = string(p.Payload.Current.Version)
+		r.promoted = p.PromotedAt
+		r.Pointer = p
 		if !p.Payload.ExpiresAt.IsZero() {
 			r.ExpiresAt = p.Payload.ExpiresAt.String()
 		}
@@ -95,17 +97,22 @@ func newRow(beat heartbeats.Heartbeat, name contract.Component, c contract.Compo
 		if !j.StartedAt.IsZero() {
 			j.StartedAt = contract.At(j.StartedAt.Add(-ahead)) // by our clock
 		}
-		o.Journal, r.WaitsFor = &j, j.Services()
+		o.Journal = &j
+		r.WaitsFor = j.Services()
 	}
 	state, reasons := o.describe()
 	r.Late = o.late(state, reasons, ahead)
 	if state != Silent {
 		state, reasons = ofBox(beat, p, ahead, state, reasons)
 	}
-	r.State, r.Reason = state, reasons.Text()
+	r.State = state
+	r.Reason = reasons.Text()
 	if result := c.Result; result != nil {
-		r.Outcome, r.Endings, r.RejectedValues = string(result.Outcome), result.Endings(), result.Unfit
-		r.attempt, r.began = result.Attempt, result.Began()
+		r.Outcome = string(result.Outcome)
+		r.Endings = result.Endings()
+		r.RejectedValues = result.Unfit
+		r.attempt = result.Attempt
+		r.began = result.Began()
 		r.retries = r.State == RolledBack && !result.Terminal(result.Config)
 		r.blameless = r.GaveUp() && !result.Reason.Code().Blames()
 		if r.ended { // which a box still knows after a reboot
@@ -262,7 +269,8 @@ func (o observation) state() (State, reason.List) {
 
 // onTarget is state for a component that has the promoted release, and no service of which is down.
 func (o observation) onTarget() (State, reason.List) {
-	waits, oldValues := o.waits(), o.oldValues()
+	waits := o.waits()
+	oldValues := o.oldValues()
 	switch {
 	case waits.Has(reason.NoSpace):
 		return Drifted, waits
@@ -290,7 +298,8 @@ func (o observation) onTarget() (State, reason.List) {
 
 // offTarget is state for a component that has yet to install the promoted release.
 func (o observation) offTarget() (State, reason.List) {
-	p, heard := o.pointer, o.now.Add(-o.age)
+	p := o.pointer
+	heard := o.now.Add(-o.age)
 	switch {
 	case o.Held:
 		held := reason.Of(reason.Held, "the owner of this box has stopped updates")
@@ -345,7 +354,8 @@ func (o observation) cause(otherwise reason.Code) reason.List {
 	if f := o.Front; f != nil && f.Verdict != contract.VerdictGood && o.Pending != "" &&
 		(o.Result == nil || f.PromotedAt.After(o.Result.PromotedAt.Time)) &&
 		(o.pointer == nil || !f.PromotedAt.Before(o.pointer.PromotedAt.Time)) {
-		reasons, otherwise = f.Reason.List(), reason.Verify
+		reasons = f.Reason.List()
+		otherwise = reason.Verify
 	}
 	if len(reasons) == 0 {
 		return reason.List{{Code: otherwise}}
@@ -371,7 +381,8 @@ func phase(name string) string { return cmp.Or(phases[name], name) }
 
 // rolling says how far an open roll has come, when it began, and what it waits for.
 func rolling(j contract.JournalBrief, now time.Time) reason.Reason {
-	r, age := reason.Reason{Code: reason.Rolling, Detail: phase(string(j.Phase))}, j.Age(now)
+	r := reason.Reason{Code: reason.Rolling, Detail: phase(string(j.Phase))}
+	age := j.Age(now)
 	switch {
 	case j.Stuck(now):
 		r = reason.Of(reason.Stuck, "interrupted while %s", phase(j.Node))

@@ -42,7 +42,8 @@ const maxDays = 30
 
 // Streams puts together the boxes that follow the same pointer, and returns how many days back their past goes.
 func Streams(rows []Row, now time.Time) (_ []Stream, days int) {
-	found, oldest := map[contract.Target]*contract.Pointer{}, now
+	found := map[contract.Target]*contract.Pointer{}
+	oldest := now
 	for _, r := range rows {
 		if r.Pointer != nil {
 			found[r.Pointer.Target()] = r.Pointer
@@ -95,13 +96,15 @@ func versions(rows []Row, release string, now time.Time, span time.Duration) []V
 		v.Boxes = v.Past[moments-1]
 	}
 	for _, r := range rows {
-		until, told := moments-1, false
+		until := moments - 1
+		told := false
 		count(r.Running, until, moments)
 		for _, e := range r.Endings { // the newest is first
 			if EndedWell(e) {
 				from, _ := slices.BinarySearchFunc(times[:until], e.At.Time, time.Time.Compare)
 				count(string(e.Version), from, until)
-				until, told = from, true
+				until = from
+				told = true
 			}
 		}
 		if !told && r.Running != "" { // it came with its box

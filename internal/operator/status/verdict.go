@@ -182,7 +182,8 @@ func (r Row) progressOfValues(setup setupPromote) Progress {
 	if r.RejectedValues == nil {
 		return Done
 	}
-	code, before := r.RejectedValues.Reason.Code(), r.RejectedValues.At.Before(setup.taken.Time)
+	code := r.RejectedValues.Reason.Code()
+	before := r.RejectedValues.At.Before(setup.taken.Time)
 	switch {
 	case code == reason.Held:
 		return Postponed
@@ -235,13 +236,15 @@ func Verdicts(rows []Row, p contract.Pointer, changes Parts) iter.Seq2[Row, Verd
 			if !rows[i].Follows(p.Target()) {
 				continue
 			}
-			r, worst := &rows[i], rows[i].Verdict()
+			r := &rows[i]
+			worst := rows[i].Verdict()
 			if worst.Progress == Done {
 				setup := setupPromote{promotedAt: p.PromotedAt, taken: r.began, urgent: p.Payload.Urgent}
 				for _, j := range components[r.Label] {
 					setup.changes = changes[contract.Component(rows[j].Component)]
 					if v := rows[j].verdictOn(setup); v.Progress > worst.Progress {
-						r, worst = &rows[j], v
+						r = &rows[j]
+						worst = v
 					}
 				}
 			}

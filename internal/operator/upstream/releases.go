@@ -79,7 +79,8 @@ func OpenReleases(base, vendorKey string) (*Releases, error) {
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.DialContext = (&net.Dialer{Timeout: headerTime}).DialContext
-	transport.ResponseHeaderTimeout, transport.DisableCompression = headerTime, true
+	transport.ResponseHeaderTimeout = headerTime
+	transport.DisableCompression = true
 	base = strings.TrimSuffix(base, "/")
 	// Each URL has its own folder, because two vendors may use the same tags.
 	return &Releases{Base: base, Vendor: key, Cache: filepath.Join(cache, "sluice", "releases",

@@ -144,7 +144,8 @@ func NewBoxes(ctx context.Context, s *repo.Snapshot) (map[contract.Label]contrac
 			labels = append(labels, label)
 		}
 	}
-	boxes, errs := make([]contract.BoxKeys, len(labels)), make([]error, len(labels))
+	boxes := make([]contract.BoxKeys, len(labels))
+	errs := make([]error, len(labels))
 	parallel.Each(len(labels), func(i int) { boxes[i], errs[i] = s.Reader().Keys(ctx, known, labels[i]) })
 	for i, label := range labels {
 		if errs[i] == nil {

@@ -34,7 +34,8 @@ func CreateDeployment(ctx context.Context, s store.Store, dir string, d contract
 	doc := trust.NewDocument(contract.At(now), key.Public().(ed25519.PublicKey))
 	p := &doc.Payload
 	name := func(l contract.Ladder, pub ed25519.PublicKey) {
-		f, id := p.Families[l], trust.KeyID(pub)
+		f := p.Families[l]
+		id := trust.KeyID(pub)
 		p.Keys[id] = pub
 		p.Families[l] = contract.Family{Keys: append(f.Keys[:len(f.Keys):len(f.Keys)], id), Threshold: 1}
 	}

@@ -57,7 +57,8 @@ type Observer func(all []*Followed, notice string)
 // Follow waits for the boxes of all that a plan has promoted, or has found promoted, as its guard says. Without a guard
 // it returns nothing.
 func (r Result) Follow(ctx context.Context, observe Observer) []*Followed {
-	p, guard := r.plan, r.plan.Rollout.Guard
+	p := r.plan
+	guard := r.plan.Rollout.Guard
 	if !guard.Follows() {
 		return nil
 	}
@@ -127,7 +128,8 @@ func Poll(ctx context.Context, r *repo.Repo, all []*Followed) {
 		if f.Ending != "" {
 			continue
 		}
-		current, err := f.Head, err
+		current := f.Head
+		err := err
 		if err == nil {
 			current, err = s.Head(ctx, f.Target())
 		}

@@ -88,7 +88,8 @@ func (p *Plan) skip(head repo.Head, cause SkipCause, format string, args ...any)
 // brief step has only the warnings of its forecast: see forecast.Request.
 func (p *Plan) propose(ctx context.Context, head repo.Head, rows []status.Row,
 	request forecast.Request) (*Step, error) {
-	s, upload := p.snapshot, request.Upload
+	s := p.snapshot
+	upload := request.Upload
 	if err := s.Signs(head.Target()); err != nil {
 		return nil, err
 	}

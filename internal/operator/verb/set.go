@@ -191,7 +191,8 @@ func warnOfDuplicates(s *repo.Snapshot, lines []string) {
 // propose packs the new setup, and adds its step to the plan.
 func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contract.Setup, fresh repo.Secrets,
 	changes []string) error {
-	s, channel := p.snapshot, before.Head.Channel
+	s := p.snapshot
+	channel := before.Head.Channel
 	err := errors.Join(setups.CheckValues(ctx, s, before.Lines, after), setups.AddFloors(ctx, s, before.Lines, after))
 	if err != nil {
 		return err

@@ -79,7 +79,8 @@ func (from OtherChannel) head(ctx context.Context, s *repo.Snapshot, u Update) (
 
 // skipUnlessProven skips a release that may not go from source to head unattended.
 func skipUnlessProven(ctx context.Context, p *Plan, source, head repo.Head, minAge time.Duration) error {
-	s, version := p.snapshot, source.Payload.Current.Version
+	s := p.snapshot
+	version := source.Payload.Current.Version
 	if s.Delegated(source) { // a thief with that key could choose the times, too
 		return outcome.Config("%s %s was promoted with a key that is only for channel %s, so it can't decide what %s "+
 			"gets: promote it without -min-age", source.Component, version, source.Channel, head.Channel)
@@ -126,7 +127,8 @@ func since(ctx context.Context, s *repo.Snapshot, head repo.Head) (contract.Time
 		return at, err
 	}
 	here := head.Target().String() + "/"
-	current, releases := here+string(repo.ReleaseDigest(head.Payload.Current)), []string{}
+	current := here + string(repo.ReleaseDigest(head.Payload.Current))
+	releases := []string{}
 	for name := range last.Since { // one for each target
 		if !strings.HasPrefix(name, here) {
 			releases = append(releases, name)

@@ -89,7 +89,8 @@ func (v Vendor) skips(ctx context.Context, p *Plan, t contract.Target, sums upst
 func download(ctx context.Context, releases *upstream.Releases, sums upstream.Sums, c contract.Component,
 	platforms []contract.Platform, progress Progress) (repo.Upload, error) {
 	var report func(done, total int64)
-	end, current := func() {}, ""
+	end := func() {}
+	current := ""
 	releases.Progress = func(asset string, done, total int64) {
 		if asset != current {
 			end()
