@@ -66,7 +66,7 @@ func Add(ctx context.Context, s *repo.Snapshot, head repo.Head, u repo.Upload, r
 			}
 			d, err := makeDelta(ctx, s, u, platform, from.Version, b)
 			switch {
-			case ctx.Err() != nil: // somebody has stopped the command: nothing is promoted
+			case ctx.Err() != nil: // the command was stopped: nothing is promoted
 				return u.Release
 			case err == nil:
 				a.Deltas = append(a.Deltas, d)
@@ -115,11 +115,11 @@ func makeDelta(ctx context.Context, s *repo.Snapshot, u repo.Upload, platform co
 		return d, err
 	}
 	defer os.RemoveAll(dir)
-	was := filepath.Join(dir, "old")
-	is := filepath.Join(dir, "new")
+	oldTree := filepath.Join(dir, "old")
+	newTree := filepath.Join(dir, "new")
 	proof := filepath.Join(dir, "proof")
-	if err := cmp.Or(os.Mkdir(was, 0o700), os.Mkdir(is, 0o700), os.Mkdir(proof, 0o700),
-		unpack(ctx, s, old, was), unpack(ctx, s, a, is)); err != nil {
+	if err := cmp.Or(os.Mkdir(oldTree, 0o700), os.Mkdir(newTree, 0o700), os.Mkdir(proof, 0o700),
+		unpack(ctx, s, old, oldTree), unpack(ctx, s, a, newTree)); err != nil {
 		return d, err
 	}
 	file, err := os.Create(filepath.Join(dir, "delta"))
@@ -127,7 +127,7 @@ func makeDelta(ctx context.Context, s *repo.Snapshot, u repo.Upload, platform co
 		return d, err
 	}
 	defer file.Close()
-	if err := bundle.MakeDelta(ctx, file, was, is); err != nil {
+	if err := bundle.MakeDelta(ctx, file, oldTree, newTree); err != nil {
 		return d, err
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
@@ -140,7 +140,7 @@ func makeDelta(ctx context.Context, s *repo.Snapshot, u repo.Upload, platform co
 	if size > a.Size/2 { // making the files takes a box some time, too
 		return d, errNoGain
 	}
-	if err := bundle.Prove(file, was, proof, a.ManifestSHA256); err != nil {
+	if err := bundle.Prove(file, oldTree, proof, a.ManifestSHA256); err != nil {
 		return d, err
 	}
 	d = contract.Delta{From: from, FromManifestSHA256: old.ManifestSHA256, Size: size, SHA256: digest,
@@ -155,7 +155,7 @@ func unpack(ctx context.Context, s *repo.Snapshot, a contract.Artifact, dir stri
 		return err
 	}
 	defer body.Close()
-	// Whoever writes to the store could otherwise fill the disk here.
+	// An attacker who can write to the store could otherwise fill the disk here.
 	_, err = bundle.UnpackAny(&durable.Disk{Scratch: true}, io.LimitReader(body, a.Size), dir, a)
 	if errors.Is(err, bundle.ErrBad) && !errors.Is(err, store.ErrTransient) {
 		err = outcome.Refuse(reason.DigestMismatch, "%q of %s is not what was signed: find out who writes there (%w)", a.Key,

@@ -19,7 +19,7 @@ import (
 type catalog struct {
 	*repo.Snapshot
 	local     map[string]string // files of bundles that are not in the store yet, by their keys
-	skipUnits bool              // see Forecast.Brief
+	skipUnits bool              // see Request.Brief
 
 	pointers map[contract.Target]*contract.Pointer
 	setups   map[contract.Version]contract.Setup
@@ -81,7 +81,7 @@ func (c *catalog) release(ctx context.Context, r contract.Release, platform stri
 	return b
 }
 
-// unitFiles returns what reads the unit files of a bundle, once somebody asks for one; nil if they are skipped.
+// unitFiles returns a function that reads the unit files of a bundle on first use; nil if they are skipped.
 func (c *catalog) unitFiles(ctx context.Context, artifact contract.Artifact) func(name string) []byte {
 	if c.skipUnits && c.local[artifact.Key] == "" {
 		return nil

@@ -73,9 +73,9 @@ func CheckDeadlock(ctx context.Context, s *repo.Snapshot, plans []repo.Upload, c
 	}
 	boxes := map[string][]*status.Row{}
 	seen := map[[5]string]bool{}
-	counts := status.Trusted(rows)
+	trusted := status.Trusted(rows)
 	for i := range rows {
-		if counts(rows[i]) {
+		if trusted(rows[i]) {
 			boxes[rows[i].Label] = append(boxes[rows[i].Label], &rows[i])
 		}
 	}

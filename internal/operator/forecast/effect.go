@@ -33,7 +33,7 @@ type Effect struct {
 	Unsure []string `json:"unsure"` // why the box may do something else
 
 	release contract.Release     // that the box goes to
-	again   func(boxView) Effect // finds the effect anew, on a box where others have taken place
+	again   func(boxView) Effect // computes the effect again, on a box where others have taken place
 }
 
 // maxUnread is how many unread files an effect names at most: there may be thousands, on each of thousands of boxes.

@@ -10,7 +10,7 @@ import (
 )
 
 // withUnblocked adds to the effects on a box those of other components that have waited for them. An effect that waits
-// only for another one of the list does not count as waiting.
+// only for another one of the list is not treated as waiting.
 func (f *forecaster) withUnblocked(ctx context.Context, b boxView, effects []Effect) []Effect {
 	var waiting []Effect
 	for _, r := range b.rows {

@@ -30,10 +30,11 @@ func dataLeft(followers iter.Seq[status.Row], v contract.Version, now time.Time)
 			if ran[i].Version != v || ran[i-1].Version == v || now.Sub(at) > contract.DataRetention {
 				continue
 			}
-			if out.Boxes = append(out.Boxes, r); out.Oldest.IsZero() || at.Before(out.Oldest) {
+			out.Boxes = append(out.Boxes, r)
+			if out.Oldest.IsZero() || at.Before(out.Oldest) {
 				out.Oldest = at
 			}
-			break // the newest one counts
+			break // only the newest copy matters
 		}
 	}
 	return out
@@ -59,7 +60,7 @@ func (p Proposal) Schedule(at time.Time) []Slot {
 	return slots
 }
 
-// A Proposal says what a promote changes, for whoever is to agree to it.
+// A Proposal says what a promote changes, so that an operator can confirm it.
 type Proposal struct {
 	contract.Target
 	From contract.Version // "" if nothing was promoted there
@@ -90,15 +91,15 @@ type DataLeft struct {
 	Oldest  time.Time // of these copies
 }
 
-// Propose says whom a release reaches in the place of what is shown. manifest is the newest version of a
-// manifest among its bundles. rows are those of all boxes.
+// Propose says whom a release reaches in the place of a head. manifest is the newest version of a manifest among its
+// bundles. rows are those of all boxes.
 func Propose(ctx context.Context, s *repo.Snapshot, head repo.Head, to contract.Release, manifest contract.Step,
 	rows []status.Row) Proposal {
 	head.Payload.WithData = nil
 	return propose(ctx, s, head, to, manifest, rows)
 }
 
-// propose is Propose for a promote that has what is left of shown in common with it.
+// propose is Propose for a promote that has what is left of head in common with it.
 func propose(ctx context.Context, s *repo.Snapshot, head repo.Head, to contract.Release, manifest contract.Step,
 	rows []status.Row) Proposal {
 	next := head.Pointer
@@ -129,8 +130,8 @@ func propose(ctx context.Context, s *repo.Snapshot, head repo.Head, to contract.
 	return p
 }
 
-// ProposeRollback is Propose and Foresee for a release of the history. Going back has no spread. For brief, see
-// Forecast.
+// ProposeRollback is Propose and AddEffects for a release of the history. Going back has no spread. For brief, see
+// Request.
 func ProposeRollback(ctx context.Context, s *repo.Snapshot, head repo.Head, r repo.Rollback, rows []status.Row,
 	brief bool) (Proposal, error) {
 	i, err := s.Earlier(ctx, head.Pointer, r)
@@ -237,8 +238,8 @@ func (p Proposal) CanHalt(haltAfter int) error {
 	return nil
 }
 
-// followed returns the channels of a component that boxes follow. As long as none follows it, those count
-// that will be enrolled.
+// followed returns the channels of a component that boxes follow. As long as none follows it, it returns those that a
+// new box would follow.
 func followed(ctx context.Context, s *repo.Snapshot, c contract.Component, rows []status.Row) []contract.Channel {
 	found := map[contract.Channel]bool{}
 	for _, r := range rows {

@@ -57,7 +57,7 @@ func (f *forecaster) roll(ctx context.Context, b boxView, r *status.Row, release
 	e.Window = b.window(urgent)
 	t := f.transition(from, to)
 	e.noteOwn(r, from, to.Manifest, t.changes)
-	if !e.startsAll(to.Manifest) { // also those that are down or hang read everything anew
+	if !e.startsAll(to.Manifest) { // services that are down or hung also read everything again
 		e.Unread = t.unread
 	}
 	if e.From != "" {

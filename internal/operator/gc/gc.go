@@ -63,7 +63,8 @@ func Collect(ctx context.Context, s *repo.Snapshot) (removed []string, _ error) 
 			continue
 		}
 		gone, err := remove(ctx, s, release, bundles[release])
-		if errs = append(errs, err); gone {
+		errs = append(errs, err)
+		if gone {
 			removed = append(removed, strings.Replace(release, "/", " ", 1))
 			delete(next.Since, release)
 		}
@@ -90,17 +91,17 @@ func namedReleases(ctx context.Context, s *repo.Snapshot) (map[string]bool, erro
 	if err := cmp.Or(errs...); err != nil {
 		return nil, err
 	}
-	for _, shown := range all {
-		for _, r := range append(shown.Payload.History, shown.Payload.Current) {
-			out[releaseOf(shown.Component, r.Version)] = true
+	for _, head := range all {
+		for _, r := range append(head.Payload.History, head.Payload.Current) {
+			out[releaseOf(head.Component, r.Version)] = true
 		}
 	}
 	return out, nil
 }
 
-// remove removes the bundles of a release. Somebody may promote it at the same moment: he looks whether they
-// are still there once his pointer is written (Plan.Keep), and this looks for a pointer once they are gone. So
-// one of the two always notices, and puts them back.
+// remove removes the bundles of a release. Another command may promote it at the same moment: that checks for the
+// bundles once its pointer is written (Upload.Keep), and this checks for a pointer once they are gone. So one of the
+// two always notices, and puts them back.
 func remove(ctx context.Context, s *repo.Snapshot, release string, keys []string) (gone bool, err error) {
 	copies := map[string]*os.File{}
 	defer func() {
@@ -135,7 +136,7 @@ func remove(ctx context.Context, s *repo.Snapshot, release string, keys []string
 		if serr == nil {
 			_, serr = s.Store.Put(ctx, key, f, size, store.Condition{IfNone: true})
 		}
-		if !errors.Is(serr, store.ErrConflict) { // somebody else was faster
+		if !errors.Is(serr, store.ErrConflict) { // another command was faster
 			err = errors.Join(err, serr)
 		}
 	}

@@ -19,21 +19,21 @@ import (
 	"sluice/internal/store"
 )
 
-// CacheFile has what boxes said at the last look. Whoever removes it only makes the next look slower.
+// CacheFile has the heartbeats of the last poll. Removing it only makes the next poll slower.
 const CacheFile = "looks"
 
 // Limits of it.
 const (
-	maxCache     = 1 << 30     // bytes
-	usualSize    = 1 << 10     // bytes of a box
-	lockPatience = time.Second // for the home's lock
+	maxCache    = 1 << 30     // bytes
+	usualSize   = 1 << 10     // bytes of a box
+	lockTimeout = time.Second // for the home's lock
 )
 
 // rewriteAfter is which part of the boxes must have said something new until the file is written again: one in 16. To
 // read fewer than that once more takes less time.
 const rewriteAfter = 16
 
-// A cached is what an object has said that was read and counted.
+// A cached is the content of an object that was read and verified.
 type cached[T any] struct {
 	ETag string
 	By   []byte // the key that it was checked with, if that may change
@@ -41,13 +41,13 @@ type cached[T any] struct {
 	At   time.Time // when it was written, by the store's clock
 }
 
-// A cacheEntry is what a box has said, as far as it counted: a bad document is read and judged each time.
+// A cacheEntry has the valid documents of a box. An invalid one is read and checked each time.
 type cacheEntry struct {
 	Beat cached[contract.Heartbeat]
 	Keys cached[contract.BoxKeys] // of a box that nobody has accepted
 }
 
-// cacheContent are what the next look need not read.
+// cacheContent is what the next poll need not read.
 type cacheContent struct {
 	Listed cached[contract.Digest] // the store's list of accepted boxes
 	Boxes  map[contract.Label]cacheEntry
@@ -60,10 +60,10 @@ type Cache struct {
 	Build      string       // of this program: what another one has checked is checked again
 	Background func(func()) // runs a write that nobody needs to wait for; nil: it is waited for
 
-	mu     sync.Mutex
-	under  string // what the verdicts depend on
-	looks  cacheContent
-	unkept int // how many of them the home does not have
+	mu      sync.Mutex
+	under   string // what the verdicts depend on
+	content cacheContent
+	unsaved int // how many of them the home does not have
 }
 
 // reread returns what an object says. If that was known before, nothing is checked again, and if the listing shows
@@ -82,37 +82,37 @@ func reread[T any](ctx context.Context, s store.Store, e store.Entry, limit int6
 	return now, object.At, err
 }
 
-// recall returns the last looks under the same conditions.
+// recall returns what was cached under the same conditions.
 func (c *Cache) recall(under string) cacheContent {
 	h := c.Home
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.under == under {
-		return c.looks
+		return c.content
 	}
 	c.under = under
-	c.looks = cacheContent{}
-	c.unkept = 0
+	c.content = cacheContent{}
+	c.unsaved = 0
 	if h.Dir == "" {
-		return c.looks
+		return c.content
 	}
 	data, err := durable.ReadFile(h.Path(CacheFile), maxCache)
 	size := len(data) - sha256.Size
 	if err != nil || size < 0 {
-		return c.looks
+		return c.content
 	}
 	seal := c.seal(under)
 	seal.Write(data[:size])
 	if !hmac.Equal(data[size:], seal.Sum(nil)) {
-		return c.looks
+		return c.content
 	}
 	if kept, err := decodeCache(data[:size]); err == nil {
-		c.looks = kept
+		c.content = kept
 	}
-	return c.looks
+	return c.content
 }
 
-// keep remembers looks, of which some are new.
+// keep caches the result of a poll. fresh is how many of its heartbeats are new.
 func (c *Cache) keep(ctx context.Context, under string, all cacheContent, fresh int) {
 	h := c.Home
 	c.mu.Lock()
@@ -120,8 +120,10 @@ func (c *Cache) keep(ctx context.Context, under string, all cacheContent, fresh 
 	if c.under != under {
 		return
 	}
-	if c.looks, c.unkept = all, c.unkept+fresh; h.Dir != "" && c.unkept > len(all.Boxes)/rewriteAfter {
-		c.unkept = 0 // also if it can't be written: the next look would not fare better
+	c.content = all
+	c.unsaved += fresh
+	if h.Dir != "" && c.unsaved > len(all.Boxes)/rewriteAfter {
+		c.unsaved = 0 // also if it can't be written: the next poll would not fare better
 		if c.Background == nil {
 			c.write(ctx, under, all)
 			return
@@ -137,7 +139,7 @@ func (c *Cache) write(ctx context.Context, under string, all cacheContent) {
 	if err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, lockPatience)
+	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 	release, err := h.Lock(ctx)
 	if err != nil {
@@ -154,7 +156,7 @@ type keptBox struct {
 	Ditto bool // it speaks what the one before it does
 }
 
-// encode returns looks as they are written, with their seal at the end. gob holds a whole value in memory, so each box
+// encode returns the cache as it is written, with its seal at the end. gob holds a whole value in memory, so each box
 // is one. Most boxes speak what the one before them does, and that would take half of the time: it is written once.
 func (content cacheContent) encode(seal hash.Hash) ([]byte, error) {
 	data := bytes.NewBuffer(make([]byte, 0, (1+len(content.Boxes))*usualSize))
@@ -179,29 +181,29 @@ func (content cacheContent) encode(seal hash.Hash) ([]byte, error) {
 
 // decodeCache is the reverse of encode.
 func decodeCache(data []byte) (cacheContent, error) {
-	l := cacheContent{Boxes: map[contract.Label]cacheEntry{}}
+	content := cacheContent{Boxes: map[contract.Label]cacheEntry{}}
 	in := gob.NewDecoder(bytes.NewReader(data))
-	if err := in.Decode(&l.Listed); err != nil {
-		return l, err
+	if err := in.Decode(&content.Listed); err != nil {
+		return content, err
 	}
 	var last contract.Speaks
 	for {
 		var k keptBox
 		if err := in.Decode(&k); err == io.EOF {
-			return l, nil
+			return content, nil
 		} else if err != nil {
-			return l, err
+			return content, err
 		}
 		if k.Ditto {
 			k.Heard.Beat.What.Speaks = last
 		}
 		last = k.Heard.Beat.What.Speaks
-		l.Boxes[k.Label] = k.Heard
+		content.Boxes[k.Label] = k.Heard
 	}
 }
 
-// seal proves that this deployment's operators have written looks, and under which conditions. So a file that is
-// damaged, of another deployment, or from somebody who can only write there counts for nothing.
+// seal proves that this deployment's operators have written the cache, and under which conditions. So a file is ignored
+// if it is damaged, of another deployment, or forged without the deployment's secret.
 func (c *Cache) seal(under string) hash.Hash {
 	mac := hmac.New(sha256.New, c.Home.Deployment.Enrolment)
 	mac.Write([]byte("looks " + under + "\x00"))

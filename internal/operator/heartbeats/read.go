@@ -35,9 +35,8 @@ type Heartbeat struct {
 	SetupDue time.Time // when it is to begin with a new setup at the latest; zero if there is none
 }
 
-// Age returns how old a heartbeat is, and how far the clock of its box is ahead. The
-// box's own time counts only if the store tells none: a clock that is wrong must not
-// make a silent box look alive, nor the other way round.
+// Age returns how old a heartbeat is, and how far the clock of its box is ahead. The box's own time is used only if the
+// store tells none: a clock that is wrong must not make a silent box look alive, nor the other way round.
 func (b Heartbeat) Age(now time.Time) (age, ahead time.Duration) {
 	if b.Written.IsZero() {
 		age = now.Sub(b.At.Time)
@@ -53,12 +52,12 @@ var ErrSilent = errors.New("it was accepted, and has no heartbeat in the store")
 type verifier struct {
 	Reader
 	listed   contract.Boxes                 // the accepted boxes
-	before   cacheContent                   // what was heard before
+	before   cacheContent                   // the result of the last poll
 	enrolled map[contract.Label]store.Entry // enrolments, as far as they are listed
 }
 
-// An listedBeat is a heartbeat that the store lists, and what it says.
-type listedBeat struct {
+// A listedHeartbeat is a heartbeat that the store lists, and what it says.
+type listedHeartbeat struct {
 	store.Entry
 	beat Heartbeat
 	now  cacheEntry
@@ -78,7 +77,7 @@ type rosterFunc func(context.Context) (Roster, error)
 // All returns the heartbeats of all boxes. It reads those that were written since the last time.
 func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, error) {
 	under := r.conditions()
-	answers, h, listed, err := r.readAll(ctx, accepted)
+	answers, v, listed, err := r.readAll(ctx, accepted)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +92,7 @@ func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 		if a.beat.Err != nil {
 			a.now.Beat = cached[contract.Heartbeat]{}
 		}
-		if a.now.Beat.ETag != h.before.Boxes[label].Beat.ETag {
+		if a.now.Beat.ETag != v.before.Boxes[label].Beat.ETag {
 			fresh++
 		}
 		if a.now.Beat.ETag != "" || a.now.Keys.ETag != "" {
@@ -103,7 +102,7 @@ func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 			beats = append(beats, a.beat)
 		}
 	}
-	r.keepNewBoxes(h.before, all)
+	r.keepNewBoxes(v.before, all)
 	r.Cache.keep(ctx, under, all, fresh)
 	for label, box := range listed.Payload.Boxes {
 		if !there[label] {
@@ -114,7 +113,7 @@ func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 }
 
 // keepNewBoxes copies the keys of the boxes that nobody has accepted to the home, for a restore, if there are others
-// than at the last look.
+// than at the last poll.
 func (r Reader) keepNewBoxes(before, now cacheContent) {
 	keys := map[contract.Label]contract.BoxKeys{}
 	changed := false
@@ -133,13 +132,13 @@ func (r Reader) keepNewBoxes(before, now cacheContent) {
 }
 
 // readAll reads heartbeats while the store still lists more of them.
-func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*listedBeat, v verifier, listed Roster,
-	_ error) {
+func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*listedHeartbeat, v verifier,
+	listed Roster, _ error) {
 	ctx, stop := context.WithCancelCause(ctx) // after the first error, nobody needs the rest
 	defer stop(nil)
 	var all sync.WaitGroup
-	var strange []string
-	next := make(chan *listedBeat, maxQueued)
+	var unexpected []string
+	next := make(chan *listedHeartbeat, maxQueued)
 	seen := map[contract.Label]bool{}
 	all.Go(func() {
 		defer close(next)
@@ -147,13 +146,13 @@ func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 			label, ok := contract.ParseBoxKey(e.Key, contract.StatusPrefix)
 			switch {
 			case !ok:
-				strange = append(strange, e.Key)
+				unexpected = append(unexpected, e.Key)
 				return
-			case seen[label]: // else a box that failed would count as several, and halt an update
+			case seen[label]: // else a box that failed would be counted several times, and halt an update
 				return
 			}
 			seen[label] = true
-			answers = append(answers, &listedBeat{Entry: e})
+			answers = append(answers, &listedHeartbeat{Entry: e})
 			next <- answers[len(answers)-1]
 		})
 		if err != nil {
@@ -178,18 +177,18 @@ func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 		})
 	}
 	all.Wait()
-	if len(strange) > 0 { // a person could take such a name for a command
+	if len(unexpected) > 0 { // a person could take such a name for a command
 		r.Notice(fmt.Sprintf("Strange objects in %s: %d, such as %q. No box has written them: find out who did, and "+
-			"remove them", r.Store, len(strange), strange[0]))
+			"remove them", r.Store, len(unexpected), unexpected[0]))
 	}
-	slices.SortFunc(answers, func(a, b *listedBeat) int { return cmp.Compare(a.Key, b.Key) }) // not every store does
+	slices.SortFunc(answers, func(a, b *listedHeartbeat) int { return cmp.Compare(a.Key, b.Key) }) // not every store does
 	return answers, v, listed, context.Cause(ctx)
 }
 
 // One reads the heartbeat of one box.
 func (r Reader) One(ctx context.Context, listed Roster, label contract.Label) Heartbeat {
-	h := verifier{Reader: r, listed: listed.Boxes}
-	b, _ := h.verify(ctx, store.Entry{Key: contract.StatusKey(label)})
+	v := verifier{Reader: r, listed: listed.Boxes}
+	b, _ := v.verify(ctx, store.Entry{Key: contract.StatusKey(label)})
 	if box, there := listed.Payload.Boxes[label]; there && store.IsNotExist(b.Err) {
 		b.Accepted = box
 		b.Err = ErrSilent
@@ -209,7 +208,7 @@ func (r Reader) LastRoster() Roster {
 	return Roster{ETag: last.ETag, Sum: last.What}
 }
 
-// enrolments lists the enrolments, if many are known from the last look: then most need not be read again. A few are
+// enrolments lists the enrolments, if many are known from the last poll: then most need not be read again. A few are
 // read as fast.
 func (v *verifier) enrolments(ctx context.Context) error {
 	fresh := 0
@@ -258,8 +257,8 @@ func (v *verifier) enrolment(ctx context.Context, label contract.Label) (cached[
 	return keys, err
 }
 
-// verify reads a heartbeat, which counts if the box that it must be from has signed it. Of boxes that nobody has
-// accepted, those are heard that had the deployment file.
+// verify reads a heartbeat, which is valid if the box that it must be from has signed it. A box that is not accepted
+// must have been enrolled with the deployment file.
 func (v *verifier) verify(ctx context.Context, e store.Entry) (b Heartbeat, now cacheEntry) {
 	b.Box, _ = contract.ParseBoxKey(e.Key, contract.StatusPrefix)
 	keys, unknown := v.keysOf(ctx, b.Box)
@@ -267,7 +266,7 @@ func (v *verifier) verify(ctx context.Context, e store.Entry) (b Heartbeat, now 
 		now.Keys = keys
 	}
 	last := v.before.Boxes[b.Box].Beat
-	if unknown != nil || !bytes.Equal(last.By, keys.What.Heartbeat) { // then it does not count any more
+	if unknown != nil || !bytes.Equal(last.By, keys.What.Heartbeat) { // the cached heartbeat is no longer valid
 		last = cached[contract.Heartbeat]{By: keys.What.Heartbeat}
 	}
 	now.Beat, b.Written, b.Err = reread(ctx, v.Store, e, contract.MaxReport, last,
@@ -277,7 +276,7 @@ func (v *verifier) verify(ctx context.Context, e store.Entry) (b Heartbeat, now 
 			}
 			return trust.Heartbeat(data, v.Trust.Document.Deployment, b.Box, ed25519.PublicKey(keys.What.Heartbeat))
 		})
-	// A box says something new each time. Whoever writes to the store can write the last words of a dead one again.
+	// Each heartbeat of a box has a new time. An attacker who can write to the store can replay a dead box's last one.
 	if !last.At.IsZero() && now.Beat.What.At.Equal(last.What.At.Time) && last.At.Before(b.Written) {
 		b.Written = last.At
 	}

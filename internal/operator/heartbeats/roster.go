@@ -4,7 +4,7 @@ import (
 	"sluice/internal/contract"
 )
 
-// A Roster is the list of accepted boxes as it counts here.
+// A Roster is the list of accepted boxes that this machine trusts.
 type Roster struct {
 	contract.Boxes
 	ETag     string           // of the store's list

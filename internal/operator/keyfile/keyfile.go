@@ -96,8 +96,8 @@ func KeepOutOfGit(dir string) error {
 	return userfile.Disk.WriteFile(file, []byte(ignoreAll), 0o600)
 }
 
-// OutsideSource returns an error if a file with a key would be in a git work tree. Sooner or
-// later somebody commits it, and everybody who reads the source has the key.
+// OutsideSource returns an error if a file with a key would be in a git work tree. Sooner or later it is committed, and
+// every reader of the source has the key.
 func OutsideSource(path string) error {
 	dir, err := filepath.Abs(filepath.Dir(path))
 	for ; err == nil; dir = filepath.Dir(dir) {

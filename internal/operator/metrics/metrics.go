@@ -62,7 +62,7 @@ func (g gauges) addComponents(s status.Survey) {
 			components.WithLabelValues(string(p.Component), string(p.Channel), verdict).Set(0)
 		}
 	}
-	// A box may have several rows without a target, and counts once.
+	// A box may have several rows without a target, and is counted once.
 	type sample struct {
 		gauge prometheus.Gauge
 		box   string

@@ -16,8 +16,8 @@ type subject struct {
 }
 
 // An episode is the trouble of one subject, as far as it was told. It damps flapping: the more often a subject was told
-// of, the longer its trouble counts as going on. So nothing is held back after "all is well", and a subject that flaps
-// or lies delays only its own events.
+// of, the longer its trouble is treated as ongoing. So nothing is held back after "all is well", and a subject that
+// flaps or lies delays only its own events.
 type episode struct {
 	told   contract.Time // last
 	times  int           // how often it was told of
@@ -79,7 +79,7 @@ func (e episode) observe(causes []reason.Code, now contract.Time) episode {
 	return e
 }
 
-// forgotten reports whether a subject has been calm for so long that it begins anew.
+// forgotten reports whether a subject has been calm for so long that its damping is reset.
 func (e episode) forgotten(now contract.Time) bool {
 	return !e.open() && !e.calm.IsZero() && !within(forgetAfter, e.calm, now)
 }

@@ -7,7 +7,7 @@ import (
 	"sluice/internal/phrase"
 )
 
-// An Event is what somebody has to hear who does not look at the boxes all day. Its texts have a single line of
+// An Event is a notification for an operator who does not watch the boxes all day. Its texts have a single line of
 // printable characters, but may come from boxes. Only Text is fit for a chat: see defang.
 type Event struct {
 	Schema contract.Step `json:"schema"`

@@ -15,7 +15,7 @@ import (
 	"sluice/internal/proxy"
 )
 
-// How long somebody may take to hear an event, and how often it is tried.
+// How long a listener may take to accept an event, and how often it is tried.
 const (
 	hookTime    = 10 * time.Second
 	commandTime = time.Minute
@@ -26,8 +26,7 @@ const (
 // A Listener hears events.
 type Listener func(ctx context.Context, event []byte) error
 
-// Hook is a listener that gets events by POST. Errors don't name the whole URL: whoever knows it may
-// post there.
+// Hook is a listener that gets events by POST. Errors don't name the whole URL: it is the credential for posting there.
 func Hook(address string) (Listener, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" {
@@ -80,7 +79,7 @@ func Command(line string) Listener {
 	}
 }
 
-// A ListenerError says that somebody could not be told.
+// A ListenerError says that an event could not be delivered.
 type ListenerError struct{ err error }
 
 func (e *ListenerError) Error() string { return "somebody could not be told: " + e.err.Error() }

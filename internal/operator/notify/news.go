@@ -12,7 +12,7 @@ import (
 	"sluice/internal/reason"
 )
 
-// severalBoxes is how many boxes must have a trouble for it to be told once more. If the first one was captured, it
+// severalBoxes is how many boxes must have a trouble for it to be told once more. If the first one is compromised, it
 // must not hide that others have it, too.
 const severalBoxes = 2
 
@@ -52,7 +52,7 @@ func (n *news) add(e Event, names []string) {
 	n.events = append(n.events, e.about(names))
 }
 
-// alarm adds an event after which somebody has to hear that all is well again.
+// alarm adds an event that must be followed by a notice of recovery.
 func (n *news) alarm(e Event, names []string) {
 	n.add(e, names)
 	if !n.inTrouble() {
@@ -60,7 +60,7 @@ func (n *news) alarm(e Event, names []string) {
 	}
 }
 
-// inTrouble reports whether somebody has heard of a trouble, and not of its end.
+// inTrouble reports whether a trouble was reported, and its end was not.
 func (n *news) inTrouble() bool {
 	_, told := n.marks[markTrouble]
 	return told

@@ -34,7 +34,7 @@ func (f failure) with(r *status.Row, why reason.Text) failure {
 	return f
 }
 
-// failures returns which boxes could not take which promotes. Only what a pointer has signed counts as a promote.
+// failures returns which boxes could not take which promotes. Only promotes that a signed pointer names are considered.
 func (n *news) failures() map[promoteRef]failure {
 	all := map[promoteRef]failure{}
 	for i := range n.Rows {
@@ -64,8 +64,8 @@ func (n *news) failures() map[promoteRef]failure {
 	return all
 }
 
-// toldAsAttention reports whether somebody has heard of trouble that a box had while it ran a promote. Then it is no
-// news that this has failed: it would be told at the very moment at which it is mended.
+// toldAsAttention reports whether trouble was reported that a box had while it ran a promote. Then it is no news that
+// this has failed: it would be told at the very moment at which it is repaired.
 func (n *news) toldAsAttention(r *status.Row, e contract.Ended) bool {
 	since := func(s subject) bool {
 		told, known := n.episodes[s]

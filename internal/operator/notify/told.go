@@ -54,7 +54,7 @@ const (
 var (
 	markSince   = mark{word: "since"}   // the first look: what had ended by then is no news
 	markBoxes   = mark{word: "boxes"}   // the first look that saw a box
-	markTrouble = mark{word: "trouble"} // since when somebody has yet to hear that all is well again
+	markTrouble = mark{word: "trouble"} // since when a notice of recovery is pending
 )
 
 func (t Told) clone() Told {
@@ -102,7 +102,9 @@ func decodeTold(data []byte) Told {
 		if err != nil {
 			continue
 		}
-		switch word, rest := markWord(fields[1]), fields[2:]; {
+		word := markWord(fields[1])
+		rest := fields[2:]
+		switch {
 		case word == lineEpisode:
 			if s, e, ok := decodeEpisode(at, rest); ok {
 				t.episodes[s] = e

@@ -36,7 +36,7 @@ func (h *Home) Ages(file string) (contract.Ages, error) {
 	}
 	a, err := contract.Spoken.DecodeAges(data)
 	if err != nil && !contract.IsUpgrade(err) {
-		return contract.Ages{}, nil // it is damaged: the time begins anew
+		return contract.Ages{}, nil // it is damaged: the ages start from zero
 	}
 	return a, err
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // ConsoleTokens returns where a home keeps the tokens of those who may use it through a console. That is not the
-// bucket: whoever writes there could otherwise make himself an owner.
+// bucket: write access to it would otherwise be enough to become an owner.
 func ConsoleTokens(home string) (store.Store, error) {
 	dir := filepath.Join(home, "people")
 	if err := userfile.Disk.Mkdir(dir, 0o700); err != nil {
@@ -101,7 +101,7 @@ func openConsole(dir string) (*Console, error) {
 	return s, errors.Join(err, serr, cerr)
 }
 
-// Place returns the folder of a seat. Somebody may sit down again where he was, with another token.
+// Place returns the folder of a remote profile. A user may join the same console again, with another token.
 func (c Console) Place() (string, error) {
 	dir, err := HomeOf(c.Name)
 	if err != nil {
@@ -127,6 +127,6 @@ func (c Console) Save() error {
 	if err != nil {
 		return err
 	}
-	// Last: it counts from now on.
+	// Last: this file makes the profile valid.
 	return userfile.Disk.WriteFile(filepath.Join(dir, tokenFile), []byte(c.Token+"\n"), 0o600)
 }

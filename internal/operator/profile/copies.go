@@ -12,7 +12,7 @@ import (
 	"sluice/internal/operator/userfile"
 )
 
-// copiesFolder has what it takes to write the store anew, beside trust/ and boxes.json. Only a restore reads it, and
+// copiesFolder has what it takes to restore the store, beside trust/ and boxes.json. Only a restore reads it, and
 // checks it as if it came from the store. Earlier releases neither read nor renew it, so a copy may be out of date.
 const copiesFolder = "copies"
 

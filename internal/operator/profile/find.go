@@ -203,7 +203,7 @@ func HomeWith(url string, enrolment []byte) (*Home, error) {
 	return nil, ErrUnknown
 }
 
-// ErrUnknown says that nothing on this machine tells whose signatures count.
+// ErrUnknown says that nothing on this machine tells which keys are trusted.
 var ErrUnknown = &outcome.ConfigError{Err: errors.New("this machine does not know the deployment. To begin one " +
 	"in an empty store, run 'sluice init -store URL'. For one that is there, run 'sluice join' with the address of its " +
 	"console, or with its deployment file: get that from a colleague, and never from the store")}

@@ -18,9 +18,8 @@ import (
 	"sluice/internal/trust"
 )
 
-// A Home is what an operator's machine knows of one deployment, whatever the store says:
-// whose signatures count, and what was promoted last. Whoever can write to the store could
-// otherwise show anything, and have it signed.
+// A Home is what an operator's machine knows of one deployment, whatever the store says: which keys are trusted, and
+// what was promoted last. An attacker who can write to the store could otherwise show anything, and have it signed.
 //
 //	deployment.json    what boxes are enrolled with; a secret
 //	settings           SLUICE_KEY=VALUE: the store, the signing key, the vendor's releases
@@ -29,8 +28,8 @@ import (
 //	seen/<c>/<ch>/<p>  what each of its versions on a channel is made of, for a platform
 //	boxes.json         the newest list of accepted boxes
 //	forgotten.json     the keys of boxes that were ever forgotten
-//	copies/            what else it takes to write the store anew: see copies.go
-//	looks              what boxes said at the last look: a cache
+//	copies/            what else it takes to restore the store: see copies.go
+//	looks              a cache of the last heartbeats
 type Home struct {
 	Dir        string // "" if only the deployment file is there, and nothing is remembered
 	Deployment contract.Deployment
@@ -85,7 +84,7 @@ func NewHome(dir string, d contract.Deployment, settings map[string]string) (*Ho
 		userfile.Disk.WriteFile(h.Path(SettingsFile), []byte(lines.String()), 0o600)); err != nil {
 		return nil, err
 	}
-	return h, h.Save(d) // last: the home counts from now on
+	return h, h.Save(d) // last: this file makes the home valid
 }
 
 // Save writes the deployment file.

@@ -19,8 +19,8 @@ import (
 
 func (h *Home) seenFile(c contract.Component) string { return h.Path("seen", string(c)+".json") }
 
-// Seen returns the newest promotes of a component that this machine knows of. Without a
-// record, those of the deployment file count until there is a newer trust document.
+// Seen returns the newest promotes of a component that this machine knows of. Without a record, those of the deployment
+// file apply until there is a newer trust document.
 func (h *Home) Seen(c contract.Component) (*contract.Seen, error) {
 	first, err := trust.Accepted(h.Deployment.Trust.Encode())
 	if err != nil {
@@ -45,7 +45,7 @@ func (h *Home) Seen(c contract.Component) (*contract.Seen, error) {
 	return &out, nil
 }
 
-// RememberPromote remembers a promote, if it is newer than what counts under set.
+// RememberPromote remembers a promote, if it is newer than the high-water mark that is valid under set.
 func (h *Home) RememberPromote(ctx context.Context, set trust.Set, p trust.Pointer) error {
 	if h.Dir == "" {
 		return nil
@@ -55,7 +55,7 @@ func (h *Home) RememberPromote(ctx context.Context, set trust.Set, p trust.Point
 		return err
 	}
 	defer release()
-	// Whose key is for one target can invent there what he likes: nothing is learned from him.
+	// A key for one target can sign anything there, so nothing is learned from its promotes.
 	if _, err := h.CheckVersions(p.Pointer, !set.Delegated(p.Target(), p.Water().Vouched)); err != nil {
 		return err
 	}
@@ -63,15 +63,15 @@ func (h *Home) RememberPromote(ctx context.Context, set trust.Set, p trust.Point
 	if err != nil {
 		return err
 	}
-	counting := set.Counting(p.Component, seen)
-	last := counting.Channels[p.Channel]
-	water := p.Water()
-	if last.PromotedAt.After(water.PromotedAt.Time) || last.PromotedAt.Equal(water.PromotedAt.Time) &&
-		last.Trust == water.Trust {
+	valid := set.Counting(p.Component, seen)
+	last := valid.Channels[p.Channel]
+	mark := p.Water()
+	if last.PromotedAt.After(mark.PromotedAt.Time) || last.PromotedAt.Equal(mark.PromotedAt.Time) &&
+		last.Trust == mark.Trust {
 		return nil
 	}
-	counting.Channels[p.Channel] = water
-	return userfile.Disk.WriteFile(h.seenFile(p.Component), contract.EncodeRecord(*counting), 0o600)
+	valid.Channels[p.Channel] = mark
+	return userfile.Disk.WriteFile(h.seenFile(p.Component), contract.EncodeRecord(*valid), 0o600)
 }
 
 func (h *Home) versionsFile(t contract.Target, platform contract.Platform) string {
@@ -102,8 +102,8 @@ func (h *Home) SignedManifest(t contract.Target, platform contract.Platform, v c
 }
 
 // CheckVersions compares the releases of a pointer with what this machine knows of their versions on that channel: a
-// version never changes. Whoever signs other bytes under a known version has a stolen key. It
-// returns the versions that are new here, and remembers them if it is told to.
+// version never changes. Other bytes that are signed under a known version point to a stolen key. It returns the
+// versions that are new here, and remembers them if it is told to.
 func (h *Home) CheckVersions(p contract.Pointer, remember bool) (fresh []contract.Version, _ error) {
 	if h.Dir == "" {
 		return nil, nil

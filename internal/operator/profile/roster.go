@@ -23,7 +23,7 @@ const confirmedFile = "confirmed.json"
 // forgottenFile has the forgotten keys of all lists that this machine has seen.
 const forgottenFile = "forgotten.json"
 
-// Forgotten returns the keys that never count again: those of some lists, and of all that this machine has seen
+// Forgotten returns the keys that are never trusted again: those of some lists, and of all that this machine has seen
 // before.
 func (h *Home) Forgotten(lists ...contract.Boxes) (map[contract.Digest]contract.Time, error) {
 	all := contract.Boxes{Envelope: contract.One, Payload: contract.BoxesPayload{Schema: contract.One,

@@ -21,8 +21,8 @@ func (h *Home) AcceptTrust(set trust.Set, data []byte) error {
 	return userfile.Disk.WriteFile(h.trustFile(set.Number), data, 0o600)
 }
 
-// NewestTrust returns the newest trust document that counts here. The deployment file may be
-// newer than what was accepted since.
+// NewestTrust returns the newest trust document that this machine has accepted. The deployment file may be newer than
+// what was accepted since.
 func (h *Home) NewestTrust() (trust.Set, []byte, error) {
 	data := h.Deployment.Trust.Encode()
 	set, err := trust.Accepted(data)

@@ -13,6 +13,7 @@ import (
 	"sluice/internal/operator/status"
 )
 
+// Reader returns a reader of heartbeats under the snapshot's trust document.
 func (s *Snapshot) Reader() heartbeats.Reader {
 	return heartbeats.Reader{Store: s.Store, Trust: s.Trust, Cache: s.Cache, Notice: s.Notice}
 }
@@ -36,13 +37,13 @@ func (s *Snapshot) Heartbeat(ctx context.Context, label contract.Label) (heartbe
 // what they follow.
 func (s *Snapshot) followers(ctx context.Context,
 	beats []heartbeats.Heartbeat) ([]heartbeats.Heartbeat, status.PointerStates) {
-	shown := status.PointerStates{}
-	s.show(ctx, shown, beats)
+	pointers := status.PointerStates{}
+	s.readFollowedPointers(ctx, pointers, beats)
 	more := false
 	for i, b := range beats {
 		own, there := b.Components[layout.Box]
 		ch := contract.Channel(own.Channel)
-		p := shown[contract.Target{Component: layout.Box, Channel: ch}].Pointer
+		p := pointers[contract.Target{Component: layout.Box, Channel: ch}].Pointer
 		if b.Err != nil || !there || p == nil || own.Held {
 			continue
 		}
@@ -64,13 +65,13 @@ func (s *Snapshot) followers(ctx context.Context,
 		beats[i].SetupDue = status.LastTurn(p)
 	}
 	if more {
-		s.show(ctx, shown, beats)
+		s.readFollowedPointers(ctx, pointers, beats)
 	}
-	return beats, shown
+	return beats, pointers
 }
 
-// TrustedHeartbeats returns the heartbeats that count for what is promoted: those of accepted boxes, or
-// of all while nobody has accepted any. Whoever has an old deployment file can report, too.
+// TrustedHeartbeats returns the heartbeats that may influence a promote: those of accepted boxes, or of all while
+// nobody has accepted any. An old deployment file is enough to report as a new box.
 func (s *Snapshot) TrustedHeartbeats(ctx context.Context) ([]heartbeats.Heartbeat, error) {
 	beats, err := s.heartbeats(ctx)
 	accepted := slices.DeleteFunc(slices.Clone(beats), func(b heartbeats.Heartbeat) bool { return b.Accepted.At.IsZero() })
@@ -97,8 +98,8 @@ func (s *Snapshot) RowsOf(ctx context.Context, beats []heartbeats.Heartbeat) []s
 	return status.Rows(beats, pointers, s.Now())
 }
 
-// show reads the pointers of all that boxes follow, except those that are known.
-func (s *Snapshot) show(ctx context.Context, known status.PointerStates, beats []heartbeats.Heartbeat) {
+// readFollowedPointers reads the pointers of all that boxes follow, except those that are known.
+func (s *Snapshot) readFollowedPointers(ctx context.Context, known status.PointerStates, beats []heartbeats.Heartbeat) {
 	var targets []contract.Target
 	for _, b := range beats {
 		for name, c := range b.Components {

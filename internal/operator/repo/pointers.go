@@ -16,15 +16,15 @@ import (
 	"sluice/internal/trust"
 )
 
-// Floors returns the newest promote of each target that was ever seen. A removed key takes
-// the watermarks along that it vouched for, and an old pointer of another key must not count
-// again. Nothing is later than now: a thief's promote from the future would lock out all others.
+// Floors returns the newest promote of each target that was ever seen. A removed key takes the watermarks along that it
+// vouched for, and an old pointer of another key must not become valid again. Nothing is later than now: a thief's
+// promote from the future would lock out all others.
 func (s *Snapshot) Floors(ctx context.Context, now contract.Time) (contract.Floors, error) {
 	targets, err := s.KnownTargets(ctx)
 	if err != nil {
 		return nil, err
 	}
-	_, errs := s.Heads(ctx, targets...) // which remembers them. What does not count has no floor
+	_, errs := s.Heads(ctx, targets...) // which remembers them. An untrusted pointer has no floor
 	for _, err := range errs {
 		if errors.Is(err, store.ErrTransient) {
 			return nil, err
@@ -46,9 +46,8 @@ func (s *Snapshot) Floors(ctx context.Context, now contract.Time) (contract.Floo
 	return out, nil
 }
 
-// A Head is a pointer that the store has. A verb shows it in its question, and then writes
-// on top of it or not at all: whatever somebody else has written meanwhile, nobody decided to
-// replace.
+// A Head is a pointer that the store has. A verb shows it in its question, and then writes on top of it or not at all:
+// the operator has not agreed to replace what was written meanwhile.
 type Head struct {
 	contract.Pointer
 	etag string // "" if there is none
@@ -114,45 +113,45 @@ func (s *Snapshot) read(ctx context.Context, targets ...contract.Target) []readP
 
 // Head reads the pointer that a verb is to change. If nothing is promoted there, its promote time is zero.
 func (s *Snapshot) Head(ctx context.Context, t contract.Target) (Head, error) {
-	shown, errs := s.Heads(ctx, t)
-	return shown[0], errs[0]
+	heads, errs := s.Heads(ctx, t)
+	return heads[0], errs[0]
 }
 
 // Heads is Head for several targets. It takes as long as for one.
 func (s *Snapshot) Heads(ctx context.Context, targets ...contract.Target) ([]Head, []error) {
-	shown := make([]Head, len(targets))
+	heads := make([]Head, len(targets))
 	errs := make([]error, len(targets))
 	for i, p := range s.read(ctx, targets...) {
-		shown[i], errs[i] = s.head(targets[i], p)
+		heads[i], errs[i] = s.head(targets[i], p)
 	}
-	return shown, errs
+	return heads, errs
 }
 
 // head returns what the store has answered with, if a verb may build on it.
-func (snapshot *Snapshot) head(t contract.Target, read readPointer) (Head, error) {
+func (s *Snapshot) head(t contract.Target, read readPointer) (Head, error) {
 	none := Head{Pointer: contract.Pointer{Envelope: contract.One, Component: t.Component, Channel: t.Channel,
 		Payload: contract.PointerPayload{History: []contract.Release{}, Audit: []contract.Audit{}}}}
 	p := read.pointer
 	err := read.err
 	none.etag = read.object.ETag
-	none.replacing = snapshot.replacing
+	none.replacing = s.replacing
 	switch {
-	case err == nil && p.PromotedAt.IsZero(), outcome.IsRefused(err) && snapshot.replacing:
+	case err == nil && p.PromotedAt.IsZero(), outcome.IsRefused(err) && s.replacing:
 		return none, nil
 	case err == nil:
-		s := Head{Pointer: p.Pointer, etag: read.object.ETag, by: p.Water().Vouched}
-		if snapshot.Delegated(s) { // its key can't say what was promoted together with others
-			s.Payload.Audit = slices.Clone(s.Payload.Audit)
-			for i, a := range s.Payload.Audit {
-				s.Payload.Audit[i].Op = t.String() + " " + strings.TrimPrefix(a.Op, t.String()+" ")
+		head := Head{Pointer: p.Pointer, etag: read.object.ETag, by: p.Water().Vouched}
+		if s.Delegated(head) { // its key can't say what was promoted together with others
+			head.Payload.Audit = slices.Clone(head.Payload.Audit)
+			for i, a := range head.Payload.Audit {
+				head.Payload.Audit[i].Op = t.String() + " " + strings.TrimPrefix(a.Op, t.String()+" ")
 			}
 		}
-		return s, nil
+		return head, nil
 	case !outcome.IsRefused(err):
 		return none, err
 	}
 	return none, fmt.Errorf("the pointer of %s on %s is not trusted: %w. Find out who writes to %s. 'sluice update "+
-		"-replace' begins a new pointer, without the history", t.Component, t.Channel, err, snapshot.Store)
+		"-replace' begins a new pointer, without the history", t.Component, t.Channel, err, s.Store)
 }
 
 // checkFresh returns an error if a newer promote of the target was seen before. Otherwise it
@@ -172,7 +171,7 @@ func (s *Snapshot) checkFresh(ctx context.Context, t contract.Target, p trust.Po
 	}
 	if err := s.Home.RememberPromote(ctx, s.Trust, p); outcome.IsRefused(err) {
 		return err
-	} else if err != nil { // a full disk must not keep anybody from rolling back
+	} else if err != nil { // a full disk must not prevent a rollback
 		s.Notice(fmt.Sprintf("this machine can't remember what was promoted: %s", err))
 	}
 	return nil
@@ -218,12 +217,11 @@ func (s *Snapshot) CheckMajor(ctx context.Context, t contract.Target) error {
 	return nil
 }
 
-// Delegated reports whether a pointer was promoted with a key that is for nothing else, and that
-// the operator has not. If his key signed it again, it would count even after the other key
-// was found to be stolen.
+// Delegated reports whether a pointer was promoted with a key that is for nothing else, and that the operator has not.
+// If the operator's key signed it again, it would stay valid even after the other key was found to be stolen.
 func (s *Snapshot) Delegated(head Head) bool {
 	return s.Trust.Delegated(head.Target(), head.by) &&
-		!slices.ContainsFunc(publics(s.Keys), func(k ed25519.PublicKey) bool {
+		!slices.ContainsFunc(publicKeys(s.Keys), func(k ed25519.PublicKey) bool {
 			return slices.Contains(head.by.KeyIDs, trust.KeyID(k))
 		})
 }
@@ -234,7 +232,7 @@ func (head Head) Had(v contract.Version) bool {
 		func(r contract.Release) bool { return r.Version == v })
 }
 
-// WentBack reports whether somebody has gone back from a release that is not current again.
+// WentBack reports whether a release was rolled back, and is not current again.
 func (head Head) WentBack(v contract.Version) bool {
 	return head.Payload.Current.Version != v && slices.ContainsFunc(head.Payload.Audit, func(a contract.Audit) bool {
 		return a.Action == contract.ActionRollback && a.From == string(v)

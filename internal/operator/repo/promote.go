@@ -84,8 +84,8 @@ func (s *Snapshot) Expiring(ctx context.Context) ([]contract.Target, error) {
 		return nil, err
 	}
 	var out []contract.Target
-	shown, errs := s.Heads(ctx, all...)
-	for i, p := range shown {
+	heads, errs := s.Heads(ctx, all...)
+	for i, p := range heads {
 		if errs[i] == nil && !p.Payload.ExpiresAt.IsZero() && !s.Delegated(p) {
 			out = append(out, all[i])
 		}
@@ -93,9 +93,8 @@ func (s *Snapshot) Expiring(ctx context.Context) ([]contract.Target, error) {
 	return out, errors.Join(errs...)
 }
 
-// renew gives a pointer a new expiry. Without a length the lifetime stays, and the new
-// expiry is never earlier than the old one. With a length it counts from now, which
-// corrects what a clock that was ahead has written.
+// renew gives a pointer a new expiry. Without a length the lifetime stays, and the new expiry is never earlier than the
+// old one. With a length it starts now, which corrects what a clock that was ahead has written.
 func renew(p *contract.PointerPayload, life *time.Duration, now time.Time) {
 	length := p.Life()
 	if life != nil {

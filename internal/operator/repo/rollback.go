@@ -45,11 +45,11 @@ func (s *Snapshot) LastUpdate(ctx context.Context, ch contract.Channel) ([]Head,
 	if err := cmp.Or(errs...); err != nil {
 		return nil, err
 	}
-	for _, shown := range all {
-		i := slices.IndexFunc(shown.Payload.Audit, func(a contract.Audit) bool { return a.Action == contract.ActionPromote })
-		if i >= 0 && shown.PromotedAt.After(last.Time) { // a rollback belongs to the promote that it undoes
-			last = shown.PromotedAt
-			update = shown.Payload.Audit[i]
+	for _, head := range all {
+		i := slices.IndexFunc(head.Payload.Audit, func(a contract.Audit) bool { return a.Action == contract.ActionPromote })
+		if i >= 0 && head.PromotedAt.After(last.Time) { // a rollback belongs to the promote that it undoes
+			last = head.PromotedAt
+			update = head.Payload.Audit[i]
 		}
 	}
 	if last.IsZero() {
@@ -80,7 +80,8 @@ func (s *Snapshot) Earlier(ctx context.Context, p contract.Pointer, r Rollback) 
 	}
 	var known []contract.Version
 	for i, r := range p.Payload.History {
-		if known = append(known, r.Version); r.Version == to {
+		known = append(known, r.Version)
+		if r.Version == to {
 			return i, nil
 		}
 	}

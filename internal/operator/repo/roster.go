@@ -20,15 +20,15 @@ import (
 	"sluice/internal/trust"
 )
 
-// Roster returns the boxes that an operator has accepted. Whoever writes to the store can remove the list or
-// put an older one back: then the newest one that this machine has seen counts. A colleague who has not seen it
-// may go on from the older one: what was forgotten stays forgotten.
+// Roster returns the boxes that an operator has accepted. An attacker who can write to the store can remove the list or
+// replay an older one: then the newest one that this machine has seen is used. A colleague who has not seen it may go
+// on from the older one: what was forgotten stays forgotten.
 func (s *Snapshot) Roster(ctx context.Context) (heartbeats.Roster, error) {
 	return once(&s.roster, func() (heartbeats.Roster, error) { return s.readRoster(ctx) })
 }
 
 func (s *Snapshot) readRoster(ctx context.Context) (heartbeats.Roster, error) {
-	own, theirs, err := s.lists(ctx)
+	own, theirs, err := s.ownAndStoredRoster(ctx)
 	if err != nil {
 		return theirs, err
 	}
@@ -58,9 +58,9 @@ func (s *Snapshot) readRoster(ctx context.Context) (heartbeats.Roster, error) {
 	return list, nil
 }
 
-// lists returns the newest list of accepted boxes that this machine has seen before, and the store's. A list
-// that does not count is empty.
-func (s *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartbeats.Roster, _ error) {
+// ownAndStoredRoster returns the newest list of accepted boxes that this machine has seen before, and the store's. An
+// untrusted list is returned as empty.
+func (s *Snapshot) ownAndStoredRoster(ctx context.Context) (own contract.Boxes, theirs heartbeats.Roster, _ error) {
 	none := func() contract.Boxes {
 		return contract.Boxes{Payload: contract.BoxesPayload{Boxes: map[contract.Label]contract.AcceptedBox{}}}
 	}
@@ -80,12 +80,12 @@ func (s *Snapshot) lists(ctx context.Context) (own contract.Boxes, theirs heartb
 			own = b
 		}
 	})
-	unless := ""
+	knownETag := ""
 	last := s.Reader().LastRoster()
 	if last.Sum == contract.Sum(data) {
-		unless = last.ETag
+		knownETag = last.ETag
 	}
-	object, err := s.Store.Get(ctx, contract.BoxesKey, contract.MaxBoxes, unless)
+	object, err := s.Store.Get(ctx, contract.BoxesKey, contract.MaxBoxes, knownETag)
 	checking.Wait()
 	if errors.Is(err, store.ErrNotModified) {
 		object.Data = data

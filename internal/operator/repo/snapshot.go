@@ -38,13 +38,13 @@ func (s *Snapshot) Signs(t contract.Target) error {
 	if s.Scope.NoSetups && t.Component == layout.Box {
 		return outcome.Config("%s may not say what boxes run: that is for owners", s.Actor)
 	}
-	err := s.Trust.Suffices(t, publics(s.Keys)...)
+	err := s.Trust.Suffices(t, publicKeys(s.Keys)...)
 	if err == nil {
 		err = s.Trust.Expired(contract.At(time.Now()))
 	}
-	var word *outcome.Error
-	if errors.As(err, &word) { // which is for boxes
-		err = word.Err
+	var refusal *outcome.Error
+	if errors.As(err, &refusal) { // which is for boxes
+		err = refusal.Err
 	}
 	if err != nil {
 		return outcome.Config("can't promote: %w. See 'sluice trust show'", err)
@@ -52,7 +52,7 @@ func (s *Snapshot) Signs(t contract.Target) error {
 	return nil
 }
 
-func publics(keys []ed25519.PrivateKey) []ed25519.PublicKey {
+func publicKeys(keys []ed25519.PrivateKey) []ed25519.PublicKey {
 	var out []ed25519.PublicKey
 	for _, k := range keys {
 		out = append(out, k.Public().(ed25519.PublicKey))

@@ -15,8 +15,7 @@ import (
 	"sluice/internal/trust"
 )
 
-// SwapTries is how often a promote begins again when somebody else has refreshed the
-// pointer meanwhile.
+// SwapTries is how often a promote begins again when another command has refreshed the pointer meanwhile.
 const SwapTries = 5
 
 // BumpSerial rings the bell: it changes control/serial, so that boxes look for news. The
@@ -42,7 +41,7 @@ type change struct {
 func (r *Repo) swap(ctx context.Context, head Head, c change) (Head, error) {
 	t := head.Target()
 	for range SwapTries {
-		s, err := r.Snapshot(ctx) // trust may have moved on while somebody was asked
+		s, err := r.Snapshot(ctx) // trust may have moved on while the operator was asked
 		if err != nil {
 			return Head{}, err
 		}
@@ -152,10 +151,9 @@ func (s *Snapshot) promoteTime(head Head, planned time.Time) (time.Time, error) 
 	return now, nil
 }
 
-// readBack finds out what became of a write that failed. Its answer may have been lost;
-// or the HTTP client sent it twice, and the second lost against the first. There are
-// three results: already yours, lost to somebody, or again, which means that nothing
-// was written and the caller can start over, on top of what it gets.
+// readBack finds out what became of a write that failed. Its answer may have been lost; or the HTTP client sent it
+// twice, and the second lost against the first. There are three results: already yours, lost to another writer, or
+// again, which means that nothing was written and the caller can start over, on top of what it gets.
 func (s *Snapshot) readBack(ctx context.Context, head Head, next contract.Pointer, op string,
 	lost error) (found Head, again bool, _ error) {
 	what := fmt.Sprintf("%s on %s", head.Component, head.Channel)

@@ -9,8 +9,8 @@ import (
 	"sluice/internal/outcome"
 )
 
-// Targets lists what the store has a pointer for. It leaves out what never counted here: anybody who writes to the
-// store can put that there, and must not stop a verb.
+// Targets lists what the store has a pointer for. It leaves out what this machine has never trusted: write access to
+// the store is enough to put that there, and it must not stop a verb.
 func (s *Snapshot) Targets(ctx context.Context) ([]contract.Target, error) {
 	keys, err := s.Store.List(ctx, contract.PointersPrefix)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"sluice/internal/trust"
 )
 
-// followTrust follows the store's trust documents from the newest that counts here. Even with an
-// error it returns how far it came.
+// followTrust follows the store's trust documents from the newest that this machine has accepted. Even with an error it
+// returns how far it came.
 func followTrust(ctx context.Context, h *profile.Home, s store.Store) (trust.Set, error) {
 	set, own, err := h.NewestTrust()
 	if err != nil {
@@ -45,33 +45,33 @@ func followTrust(ctx context.Context, h *profile.Home, s store.Store) (trust.Set
 	for { // one Walk follows at most trust.MaxSteps documents
 		begun := set.Number
 		if set, err = set.Walk(get, h.AcceptTrust); err != nil {
-			return set, explainLostTrust(ctx, s, keys, set.Number+1, false, foreign(s, set.Number+1, err))
+			return set, explainLostTrust(ctx, s, keys, set.Number+1, false, explainUntrusted(s, set.Number+1, err))
 		}
 		if set.Number-begun < trust.MaxSteps {
-			return set, gap(ctx, h, s, set, keys)
+			return set, checkNoGap(ctx, h, s, set, keys)
 		}
 	}
 }
 
-// compareTrust returns an error if the store does not have the trust document that counts here.
+// compareTrust returns an error if the store does not have the trust document that is in force here.
 func compareTrust(ctx context.Context, h *profile.Home, s store.Store, set trust.Set, own []byte) error {
-	back := h.HowToRestoreTrust(set.Number)
-	lies := func(w reason.Code, format string, args ...any) error {
-		if other := elsewhere(ctx, s, set); other != "" {
+	howToRestore := h.HowToRestoreTrust(set.Number)
+	refuse := func(code reason.Code, format string, args ...any) error {
+		if other := claimedDeployment(ctx, s, set); other != "" {
 			return outcome.Refuse(reason.WrongDeployment, "%s says that it is of deployment %s, not of %s. Nothing was "+
 				"signed. Check -store and SLUICE_STORE. If the store is right, SOMEBODY ELSE WRITES TO YOUR STORE: find out who",
 				s, other, set.Document.Deployment)
 		}
-		return outcome.Refuse(w, format, args...)
+		return outcome.Refuse(code, format, args...)
 	}
 	theirs, err := store.TrustDocument(ctx, s, set.Number)
 	if store.IsNotExist(err) {
 		if keys, err := s.List(ctx, contract.TrustPrefix); err != nil || len(keys) == 0 {
 			return errors.Join(err, &outcome.ConfigError{Err: fmt.Errorf("%s %w", s, ErrNoDeployment)})
 		}
-		return lies(reason.Replay,
+		return refuse(reason.Replay,
 			"%s does not have trust document %d, which is trusted here: SOMEBODY ELSE WRITES TO YOUR STORE, or has put an old "+
-				"copy of it back. Nothing was signed. Find out who may write to the store. %s", s, set.Number, back)
+				"copy of it back. Nothing was signed. Find out who may write to the store. %s", s, set.Number, howToRestore)
 	}
 	if err != nil {
 		return err
@@ -81,14 +81,14 @@ func compareTrust(ctx context.Context, h *profile.Home, s store.Store, set trust
 	if err == nil && merr == nil && bytes.Equal(e.Payload, mine.Payload) { // the signatures may differ
 		return nil
 	}
-	return lies(reason.BadSignature, "trust document %d of %s is not the one trusted here. Is it the "+
+	return refuse(reason.BadSignature, "trust document %d of %s is not the one trusted here. Is it the "+
 		"store of another deployment? If not, SOMEBODY ELSE WRITES TO YOUR STORE. Nothing was signed, and boxes refuse what "+
-		"they sign. Change who may write there. %s", set.Number, s, back)
+		"they sign. Change who may write there. %s", set.Number, s, howToRestore)
 }
 
-// elsewhere returns the deployment that a store says it has, if it is another one. Nothing of
+// claimedDeployment returns the deployment that a store says it has, if it is another one. Nothing of
 // that is proven.
-func elsewhere(ctx context.Context, s store.Store, set trust.Set) contract.DeploymentID {
+func claimedDeployment(ctx context.Context, s store.Store, set trust.Set) contract.DeploymentID {
 	data, err := store.TrustDocument(ctx, s, 1)
 	if err != nil {
 		return ""
@@ -100,8 +100,8 @@ func elsewhere(ctx context.Context, s store.Store, set trust.Set) contract.Deplo
 	return first.Document.Deployment
 }
 
-// foreign adds to the refusal of a store's next trust document what it means to the operator.
-func foreign(s store.Store, n int, err error) error {
+// explainUntrusted adds to the refusal of a store's next trust document what it means to the operator.
+func explainUntrusted(s store.Store, n int, err error) error {
 	if !outcome.IsRefused(err) {
 		return err
 	}
@@ -114,8 +114,8 @@ func foreign(s store.Store, n int, err error) error {
 var ErrNoDeployment = errors.New("holds no deployment: check that this is the right store, and that it is mounted. " +
 	"If its content is lost, 'sluice init -restore' writes it anew")
 
-// gap returns an error if a trust document is missing before the store's last one. keys are those of all.
-func gap(ctx context.Context, h *profile.Home, s store.Store, set trust.Set, keys []string) error {
+// checkNoGap returns an error if a trust document is missing before the store's last one. keys are those of all.
+func checkNoGap(ctx context.Context, h *profile.Home, s store.Store, set trust.Set, keys []string) error {
 	last := 0
 	for _, key := range keys {
 		if n, ok := contract.ParseTrustKey(key); ok {
@@ -123,7 +123,7 @@ func gap(ctx context.Context, h *profile.Home, s store.Store, set trust.Set, key
 		}
 	}
 	for n := 1; n < last; n++ {
-		if n > set.Number && !genuine(ctx, s, set, last) {
+		if n > set.Number && !signedByTrustedKey(ctx, s, set, last) {
 			return outcome.Refuse(reason.BadSignature,
 				"%s of %s is not from anybody who counts: SOMEBODY ELSE WRITES TO YOUR "+
 					"STORE. Change who may write there, then remove it", contract.TrustKey(last), s)
@@ -136,9 +136,9 @@ func gap(ctx context.Context, h *profile.Home, s store.Store, set trust.Set, key
 	return nil
 }
 
-// genuine reports whether somebody who counts now has signed a later trust document. It can't
-// count yet, because one before it is missing. An older one may lie there under another name.
-func genuine(ctx context.Context, s store.Store, set trust.Set, n int) bool {
+// signedByTrustedKey reports whether a trusted key has signed a later trust document. It can't be verified yet, because
+// one before it is missing. An older one may lie there under another name.
+func signedByTrustedKey(ctx context.Context, s store.Store, set trust.Set, n int) bool {
 	data, err := store.TrustDocument(ctx, s, n)
 	if err != nil || !set.Signed(data) {
 		return false

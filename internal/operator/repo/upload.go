@@ -98,8 +98,8 @@ func (u Upload) Mirror(ctx context.Context, s store.Store, progress func(done, t
 	return nil
 }
 
-// Keep copies the bundles of a plan again that somebody has removed since they were mirrored: no pointer
-// named them yet. The caller has promoted the plan, so from now on nobody removes them.
+// Keep copies the bundles of a plan again that were removed since they were mirrored: no pointer named them yet. The
+// caller has promoted the plan, so from now on nobody removes them.
 func (u Upload) Keep(ctx context.Context, s store.Store) error {
 	for platform, a := range u.Release.Artifacts {
 		body, err := s.Open(ctx, a.Key, 0)
@@ -149,7 +149,7 @@ func Present(ctx context.Context, s store.Store, a contract.Artifact) (bool, err
 		return false, err
 	}
 	defer body.Close()
-	if body.Size != a.Size { // whoever writes to the store could keep us reading for ever
+	if body.Size != a.Size { // a hostile store could keep us reading for ever
 		return false, outcome.Refuse(reason.Mutated,
 			"%q is already in the store with another size (%d there, %d here): a version "+
 				"never changes, release a new one", filepath.Dir(a.Key), body.Size, a.Size)
@@ -180,7 +180,7 @@ func (m *Meter) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// ReadAt reads what does not count yet: its reader is a file.
+// ReadAt reads bytes that are not verified yet: its reader is a file.
 func (m *Meter) ReadAt(p []byte, at int64) (int, error) { return m.Reader.(io.ReaderAt).ReadAt(p, at) }
 
 // Seek is for an upload that begins again: its reader is a file.

@@ -58,8 +58,8 @@ func ReadDraft(path string) (Draft, error) {
 	return Draft{t, e}, nil
 }
 
-// OpenDraft reads the draft at path. If there is none, or it is published already, it begins one
-// after the document that counts now.
+// OpenDraft reads the draft at path. If there is none, or it is published already, it begins one after the document in
+// force.
 func OpenDraft(s *repo.Snapshot, path string) (Draft, error) {
 	d, err := ReadDraft(path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && bytes.Equal(d.Document.Encode(), s.Trust.Document.Encode()) {
@@ -80,8 +80,8 @@ func follows(d Draft, set trust.Set) error {
 	return nil
 }
 
-// Precedes returns an error if a draft is not the next document after the one that counts on
-// this machine, which it returns.
+// Precedes returns an error if a draft is not the next document after the one in force on this machine, which it
+// returns.
 func Precedes(h *profile.Home, d Draft) (trust.Set, error) {
 	set, _, err := h.NewestTrust()
 	if err == nil {
@@ -241,7 +241,8 @@ func (d Draft) SignedBy() map[string]string {
 			continue
 		}
 		raw, err := base64.StdEncoding.DecodeString(s.Sig)
-		if out[s.KeyID] = "right"; !MaySignTrust(d.Document, s.KeyID) {
+		out[s.KeyID] = "right"
+		if !MaySignTrust(d.Document, s.KeyID) {
 			out[s.KeyID] = "right, for the document before this one"
 		}
 		if err != nil || !ed25519.Verify(pub, trust.PAE(d.Envelope.PayloadType, d.Envelope.Payload),

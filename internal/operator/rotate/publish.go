@@ -37,7 +37,7 @@ type Publication struct {
 	etag    string           // of the list that it replaces
 }
 
-// Resign is a pointer that counts only under the previous trust document.
+// Resign is a pointer that is valid only under the previous trust document.
 type Resign struct {
 	Key     string
 	Pointer contract.Pointer   // if this build can't read it, only the core is set
@@ -45,8 +45,8 @@ type Resign struct {
 	payload []byte             // exactly what the operator saw in the list; nothing else is signed
 }
 
-// Prepare checks a draft against the document that counts now, and finds the pointers that
-// must be signed again. It changes nothing. With strand, boxes may be too old to read the draft.
+// Prepare checks a draft against the document in force, and finds the pointers that must be signed again. It changes
+// nothing. With strand, boxes may be too old to read the draft.
 func Prepare(ctx context.Context, s *repo.Snapshot, d Draft, strand bool) (*Publication, error) {
 	if n := d.Document.Payload.Number; n < 2 {
 		return nil, outcome.Config("trust document %d is made by 'sluice init': publish the next one", n)
@@ -94,7 +94,7 @@ func Prepare(ctx context.Context, s *repo.Snapshot, d Draft, strand bool) (*Publ
 			return nil, err
 		}
 	}
-	if err := p.ahead(ctx); err != nil {
+	if err := p.checkNoBoxAhead(ctx); err != nil {
 		return nil, err
 	}
 	if err := p.signBoxes(ctx); err != nil {
@@ -103,10 +103,9 @@ func Prepare(ctx context.Context, s *repo.Snapshot, d Draft, strand bool) (*Publ
 	return p, p.survey(ctx, now)
 }
 
-// ahead returns an error if an accepted box has seen a newer promote than the store shows. An
-// old pointer that somebody has put back would otherwise be signed again, and this machine may
-// not have seen the newer one.
-func (p *Publication) ahead(ctx context.Context) error {
+// checkNoBoxAhead returns an error if an accepted box has seen a newer promote than the store shows. A replayed pointer
+// would otherwise be signed again, and this machine may not have seen the newer one.
+func (p *Publication) checkNoBoxAhead(ctx context.Context) error {
 	rows, err := p.WithNotice(func(string) {}).Under(p.before).Rows(ctx)
 	for _, r := range rows {
 		if r.State == status.Ahead && !r.New {
@@ -184,7 +183,7 @@ func (p *Publication) consider(ctx context.Context, key string, t contract.Targe
 	if _, err := p.Set.Vouches(t, e); err == nil {
 		return nil
 	}
-	core, err := p.counted(t, e)
+	core, err := p.trustedCore(t, e)
 	if err != nil {
 		p.Skipped = append(p.Skipped, fmt.Sprintf("%s: %s", key, err))
 		return nil
@@ -194,7 +193,7 @@ func (p *Publication) consider(ctx context.Context, key string, t contract.Targe
 			fmt.Sprintf("%s: its promote time, %s, is in the future: promote again, with -replace", key, core.PromotedAt))
 		return nil
 	}
-	// No error: a thief who promotes again and again could otherwise keep his key.
+	// No error: a thief who promotes again and again could otherwise keep the stolen key trusted.
 	if floor := p.Set.Document.Payload.Floors[t]; core.PromotedAt.After(floor.Time) {
 		p.Skipped = append(p.Skipped, fmt.Sprintf("%s: it was promoted at %s, after this document was made, with a key that "+
 			"the document removes. If it is yours, make the document again before you publish it. If it is not, or it is too "+
@@ -205,10 +204,10 @@ func (p *Publication) consider(ctx context.Context, key string, t contract.Targe
 	if _, err := p.Set.Vouches(t, signed); err != nil {
 		return outcome.Config("boxes would no longer accept %q: %w. Use -key to give the keys that sign it again", key, err)
 	}
-	shown := contract.Pointer{Component: core.Component, Channel: core.Channel, PromotedAt: core.PromotedAt}
+	pointer := contract.Pointer{Component: core.Component, Channel: core.Channel, PromotedAt: core.PromotedAt}
 	var fresh []contract.Version
 	if full, err := contract.Spoken.DecodePointer(e.Payload); err == nil {
-		shown = full
+		pointer = full
 		if fresh, err = p.Home.CheckVersions(full, false); outcome.IsRefused(err) {
 			p.Skipped = append(p.Skipped, fmt.Sprintf("%s: %s", key, err))
 			return nil
@@ -216,14 +215,14 @@ func (p *Publication) consider(ctx context.Context, key string, t contract.Targe
 			return err
 		}
 	}
-	p.Anew = append(p.Anew, Resign{key, shown, fresh, e.Payload})
+	p.Anew = append(p.Anew, Resign{key, pointer, fresh, e.Payload})
 	return nil
 }
 
-// counted returns the core of a pointer that counted under the previous document, in the
-// place where it is. Whoever writes to the store may have put something else there that was
-// signed once: of another channel or deployment, or from long ago.
-func (p *Publication) counted(t contract.Target, e contract.Envelope) (contract.Core, error) {
+// trustedCore returns the core of a pointer that was valid under the previous document, in the place where it is. An
+// attacker who can write to the store may have put something else there that was signed once: of another channel or
+// deployment, or from long ago.
+func (p *Publication) trustedCore(t contract.Target, e contract.Envelope) (contract.Core, error) {
 	core, err := contract.DecodeCore(e.Encode())
 	if err != nil {
 		return core, err
@@ -238,7 +237,7 @@ func (p *Publication) counted(t contract.Target, e contract.Envelope) (contract.
 	}
 	last := p.before.Counting(t.Component, seen).Channels[t.Channel].PromotedAt
 	switch {
-	case p.before.Delegated(t, contract.Vouched{KeyIDs: by}): // or a thief's word would become the operator's
+	case p.before.Delegated(t, contract.Vouched{KeyIDs: by}): // or the operator would sign a thief's promote
 		return core, outcome.Refuse(reason.BadSignature, "it was promoted with a key that is only for it, and that the "+
 			"document removes: promote again, with -replace")
 	case core.Component != t.Component || core.Channel != t.Channel:
@@ -264,8 +263,7 @@ func (p *Publication) read(ctx context.Context, key string) (contract.Envelope, 
 	return e, o.ETag, err
 }
 
-// Publish writes the document, then the pointers, then rings the bell. If it is
-// interrupted, it can run again.
+// Publish writes the document, then the pointers, then bumps the serial. If it is interrupted, it can run again.
 func (p *Publication) Publish(ctx context.Context) error {
 	now := p.Now()
 	if !p.published {
@@ -276,7 +274,7 @@ func (p *Publication) Publish(ctx context.Context) error {
 				return errors.Join(err, rerr)
 			}
 		}
-		// At once: whoever puts the store back to how it was must not bring the removed key back.
+		// At once: an old copy of the store must not bring the removed key back.
 		if err := p.Home.AcceptTrust(p.Set, p.data); err != nil {
 			return err
 		}
@@ -298,7 +296,7 @@ func (p *Publication) Publish(ctx context.Context) error {
 		}
 		errs = append(errs, err)
 	}
-	// A promote that came in between was signed by keys that no longer count.
+	// A promote that came in between was signed by keys that are no longer trusted.
 	after := *p
 	if err := after.survey(ctx, now); err != nil {
 		errs = append(errs, err)
@@ -328,7 +326,7 @@ func (p *Publication) resign(ctx context.Context, r Resign) error {
 		if err != nil {
 			return errors.Join(lost, err)
 		}
-		if _, err := p.Set.Vouches(t, e); err == nil { // somebody else has signed it
+		if _, err := p.Set.Vouches(t, e); err == nil { // another operator has signed it
 			return nil
 		}
 		if !bytes.Equal(e.Payload, r.payload) {

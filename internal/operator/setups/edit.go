@@ -40,7 +40,8 @@ func Pack(setup contract.Setup, secrets repo.Secrets, dir string, now time.Time)
 	m := contract.Manifest{Schema: contract.One, Component: layout.Box, Version: contract.Version(version),
 		Platform: contract.Any, Files: []contract.File{},
 		Gate: contract.Gate{Soak: contract.Duration(time.Millisecond)}} // nothing runs of it
-	err := errors.Join(disk.Mkdir(tree, 0o755), disk.WriteFile(filepath.Join(tree, contract.SetupName), setup.Encode(), 0o644),
+	err := errors.Join(disk.Mkdir(tree, 0o755),
+		disk.WriteFile(filepath.Join(tree, contract.SetupName), setup.Encode(), 0o644),
 		disk.WriteFile(filepath.Join(tree, contract.ManifestName), m.Encode(), 0o644))
 	for id, sealed := range secrets {
 		at := filepath.Join(tree, id.File())
@@ -96,7 +97,8 @@ func Edit(setup contract.Setup, label contract.Label, lines []string) (contract.
 		if _, there := section[key]; value == "" && !there {
 			return nil, outcome.Guide("%q: there is no such line to take away. See 'sluice set'", line)
 		}
-		if section[key] = value; value == "" || value == all[key] {
+		section[key] = value
+		if value == "" || value == all[key] {
 			delete(section, key)
 		}
 	}
@@ -106,8 +108,8 @@ func Edit(setup contract.Setup, label contract.Label, lines []string) (contract.
 	return out, nil
 }
 
-// AddFloors writes into a setup the newest promote of each channel that boxes follow by it. It looks at
-// those that are new, and returns an error if the store shows an old promote there, or none that counts.
+// AddFloors writes into a setup the newest promote of each channel that boxes follow by it. It looks at those that are
+// new, and returns an error if the store shows an old promote there, or none that is trusted.
 func AddFloors(ctx context.Context, s *repo.Snapshot, before, after contract.Setup) error {
 	all := after[""]
 	maps.DeleteFunc(all, func(key, _ string) bool { return strings.Contains(key, "@") })
@@ -160,7 +162,7 @@ func Differences(before, after contract.Setup) []string {
 		}
 		maps.Copy(keys, after[l])
 		for _, key := range slices.Sorted(maps.Keys(keys)) {
-			if strings.Contains(key, "@") { // see Floors
+			if strings.Contains(key, "@") { // see AddFloors
 				continue
 			}
 			was, had := before[l][key]

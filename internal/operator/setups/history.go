@@ -45,7 +45,7 @@ func Changes(ctx context.Context, snapshot *repo.Snapshot, changes []status.Chan
 }
 
 // formerSetup reads a setup that the pointer does not name any more, such as one that was rolled back. It returns nil
-// unless this machine has seen it signed: anybody who writes to the store can put other bytes there.
+// unless this machine has seen it signed: write access to the store is enough to put other bytes there.
 func formerSetup(ctx context.Context, s *repo.Snapshot, t contract.Target, v contract.Version) contract.Setup {
 	signed, seen := s.Home.SignedManifest(t, contract.Any, v)
 	if !seen {

@@ -18,14 +18,14 @@ import (
 	"sluice/internal/secret"
 )
 
-// Encrypt encrypts the secrets of a setup anew: for each box that an operator has accepted and that
-// the line is for, and for the operators. had are those of the release before, and fresh has new ones
-// in clear. readers are the boxes that can read a fresh one, or without fresh ones any of them: a person
-// must be able to see a box there that he does not know.
+// Encrypt encrypts the secrets of a setup again: for each box that an operator has accepted and that the line is for,
+// and for the operators. had are those of the release before, and fresh has new ones in clear. readers are the boxes
+// that can read a fresh one, or without fresh ones any of them: the operator must be able to spot an unknown box among
+// them.
 //
 // A secret that the operator's keys can't read stays as it is, so that its boxes keep it: see Unreadable.
-func Encrypt(ctx context.Context, s *repo.Snapshot, ch contract.Channel, setup contract.Setup, had, fresh repo.Secrets) (
-	out repo.Secrets, readers []contract.Label, _ error) {
+func Encrypt(ctx context.Context, s *repo.Snapshot, ch contract.Channel, setup contract.Setup,
+	had, fresh repo.Secrets) (out repo.Secrets, readers []contract.Label, _ error) {
 	ids := setup.Secrets()
 	if len(ids) == 0 {
 		return nil, nil, nil

@@ -30,7 +30,8 @@ func (l SecretLine) Command() string {
 
 // Unreadable returns the lines of a setup whose promoted secrets the operator's keys can't read. A secret is encrypted
 // to the keys that were trusted when it was last written, so after a change of keys these are all of them.
-func Unreadable(s *repo.Snapshot, ch contract.Channel, setup contract.Setup, promoted repo.Secrets) ([]SecretLine, error) {
+func Unreadable(s *repo.Snapshot, ch contract.Channel, setup contract.Setup,
+	promoted repo.Secrets) ([]SecretLine, error) {
 	own, err := seal.Keys(s.Keys...)
 	if err != nil {
 		return nil, err
@@ -60,7 +61,7 @@ func UnreadableWarnings(lines []SecretLine) []string {
 	return warnings
 }
 
-// An UnreadableError says that secrets can't be encrypted anew.
+// An UnreadableError says that secrets can't be encrypted again.
 type UnreadableError struct{ Secrets []SecretLine }
 
 func (e *UnreadableError) Error() string {

@@ -9,7 +9,7 @@ import (
 	"sluice/internal/reason"
 )
 
-// A Change is a promote or a rollback that somebody has signed, and what came of it.
+// A Change is a signed promote or rollback, and what came of it.
 type Change struct {
 	Component contract.Component `json:"component"`
 	Channel   contract.Channel   `json:"channel"`
@@ -21,7 +21,7 @@ type Change struct {
 	Took      int                `json:"took"`   // boxes that run it since then, or did
 	Failed    int                `json:"failed"` // boxes that refused it, put the old build back, or were down with it
 	Why       string             `json:"why"`    // what most of those say, "" if there are none
-	// Downloaded is what a box has downloaded for it, in bytes: the median of those that tell, so that one captured
+	// Downloaded is what a box has downloaded for it, in bytes: the median of those that tell, so that one compromised
 	// box can't drive it up.
 	Downloaded int64 `json:"downloaded"`
 }
@@ -59,7 +59,7 @@ func CountOutcomes(changes []Change, rows []Row, current []contract.Pointer) {
 		}
 	}
 	for _, r := range rows {
-		var told []int // a captured box counts once, whatever it says
+		var told []int // a compromised box is counted once, whatever it says
 		for nth, e := range r.Endings {
 			i, known := find(contract.Component(r.Component), e.Tuple)
 			if !known || slices.Contains(told, i) {

@@ -221,7 +221,7 @@ func KindOf(rows []Row, label contract.Label) contract.Channel {
 	return ""
 }
 
-// PromoteName names a release that is promoted. The versions of setups say nothing to anybody.
+// PromoteName names a release that is promoted. The versions of setups mean nothing to a reader.
 func PromoteName(t contract.Target, version string) string {
 	if t.Component == layout.Box {
 		return "setup of " + string(t.Channel)

@@ -14,10 +14,10 @@ type Parts map[contract.Component]Part
 // A Part is what a setup says of a component.
 type Part int
 
-// The parts. If both change, it is the channel that counts.
+// The parts. If both change, the channel takes precedence.
 const (
 	ItsValues  Part = iota + 1
-	SameValues      // which somebody asks for again, and so wants to hear of also if they have failed before
+	SameValues      // which are set again, so an earlier failure of them is reported, too
 	ItsChannel
 )
 

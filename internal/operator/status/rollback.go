@@ -6,7 +6,8 @@ import (
 	"sluice/internal/contract"
 )
 
-// Trusted returns which rows count for what is promoted: see deciding.
+// Trusted returns a filter for the rows that may influence a promote: those of accepted boxes, or all while none is
+// accepted.
 func Trusted(rows []Row) func(Row) bool {
 	accepted := slices.ContainsFunc(rows, func(r Row) bool { return !r.New })
 	return func(r Row) bool { return !accepted || !r.New }
@@ -15,15 +16,15 @@ func Trusted(rows []Row) func(Row) bool {
 // Untaken reports whether boxes have given up what a pointer promotes, and none runs it.
 func Untaken(p contract.Pointer, rows []Row) bool {
 	failed := false
-	counts := Trusted(rows)
+	trusted := Trusted(rows)
 	for _, r := range rows {
-		if !counts(r) || !r.Follows(p.Target()) {
+		if !trusted(r) || !r.Follows(p.Target()) {
 			continue
 		}
 		if r.Running == string(p.Payload.Current.Version) {
 			return false
 		}
-		// A stranger with the deployment file can report as many boxes as he likes.
+		// The deployment file is enough to report any number of boxes.
 		failed = failed || !r.New && r.GaveUp()
 	}
 	return failed
@@ -56,17 +57,17 @@ func Undone(p contract.PointerPayload) (left []contract.Version) {
 
 // NeverRan reports whether no box has run an earlier release of a pointer, for all that boxes have recorded.
 func NeverRan(p contract.Pointer, v contract.Version, rows []Row) bool {
-	counts := Trusted(rows)
-	return slices.ContainsFunc(rows, func(r Row) bool { return r.Component == string(p.Component) && counts(r) }) &&
-		!slices.ContainsFunc(rows, func(r Row) bool { return r.mayHaveRun(p, v) && counts(r) })
+	trusted := Trusted(rows)
+	return slices.ContainsFunc(rows, func(r Row) bool { return r.Component == string(p.Component) && trusted(r) }) &&
+		!slices.ContainsFunc(rows, func(r Row) bool { return r.mayHaveRun(p, v) && trusted(r) })
 }
 
-// mayHaveRun reports whether a box runs an earlier release of a pointer, or may have run it. Only what it
-// has said since something else took the place of that release counts against that: whoever writes to the
-// store can put old heartbeats back, or hide them, and must not choose where a rollback goes.
+// mayHaveRun reports whether a box runs an earlier release of a pointer, or may have run it. Only what it has said
+// since something else took the place of that release is evidence against that: an attacker who can write to the store
+// can replay old heartbeats, or hide them, and must not choose where a rollback goes.
 func (r Row) mayHaveRun(p contract.Pointer, v contract.Version) bool {
 	if r.Component != string(p.Component) {
-		return r.Component == "" && !r.New // it can't be read. Any name could be that of a stranger
+		return r.Component == "" && !r.New // it can't be read. Any name could be that of a box that is not accepted
 	}
 	return r.Running == string(v) || r.ReportedAt.Before(replaced(p, v).Time) || r.forgot(p, v) ||
 		slices.ContainsFunc(r.Endings, func(e contract.Ended) bool { return e.Version == v && EndedWell(e) })

@@ -139,8 +139,8 @@ func UnreadableReason(err error) reason.Text {
 	return r.Text()
 }
 
-// PointerState is what the store has for a channel: a pointer, nothing, or a pointer that
-// can't be read or does not count.
+// PointerState is what the store has for a channel: a pointer, nothing, or a pointer that can't be read or is not
+// trusted.
 type PointerState struct {
 	Pointer *contract.Pointer
 	Err     error

@@ -60,7 +60,7 @@ func Streams(rows []Row, now time.Time) (_ []Stream, days int) {
 	for t, p := range found {
 		s := Stream{Target: t, Release: p.Payload.Current.Version, Since: p.PromotedAt.Time, Tally: TallyOf(rows, *p, nil)}
 		s.Left = s.Tally.Remaining(*p, now)
-		if t.Component != layout.Box { // whose versions say nothing to anybody
+		if t.Component != layout.Box { // whose versions mean nothing to a reader
 			s.Versions = versions(s.Tally.Rows, string(s.Release), now, time.Duration(days)*day)
 		}
 		out = append(out, s)

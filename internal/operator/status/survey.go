@@ -17,8 +17,7 @@ type Survey struct {
 	At         time.Time // when it began
 	Err        error     // why the store could not be read. Then nothing below is known
 
-	// Rows are those of the accepted boxes, or of all while none is: whoever has an old deployment file can make
-	// boxes up.
+	// Rows are those of the accepted boxes, or of all while none is: an old deployment file is enough to make boxes up.
 	Rows       []Row
 	Unaccepted int // boxes
 	Trust      trust.Set
@@ -33,8 +32,8 @@ func (s Survey) WithRows(rows []Row) Survey {
 		}
 	}
 	s.Unaccepted = len(unaccepted)
-	counts := Trusted(rows)
-	s.Rows = slices.DeleteFunc(rows, func(r Row) bool { return !counts(r) })
+	trusted := Trusted(rows)
+	s.Rows = slices.DeleteFunc(rows, func(r Row) bool { return !trusted(r) })
 	return s
 }
 

@@ -50,10 +50,10 @@ func (r Row) Verdict() Verdict {
 	return v
 }
 
-// NeedsPerson reports whether somebody has to act. Then `sluice status -check` exits 1.
+// NeedsPerson reports whether an operator has to act. Then `sluice status -check` exits 1.
 func (r Row) NeedsPerson() bool { return r.Verdict().Health == NeedsPerson }
 
-// Underway reports whether the verdict is to change soon, without anybody's doing.
+// Underway reports whether the verdict is to change soon, without an operator's action.
 func (r Row) Underway() bool {
 	health := r.Verdict().Health
 	return health == Updating || health == Pending && r.Code().Severity() != reason.Pause
@@ -131,7 +131,7 @@ func (r Row) verdictOn(setup setupPromote) Verdict {
 		setup.repeats = true
 	}
 	if u := r.RejectedValues; u != nil && u.Outcome != outcome.Deferred && !u.At.Before(setup.taken.Time) {
-		setup.changes = max(setup.changes, ItsValues) // the box says so, also to whoever has not compared the setups
+		setup.changes = max(setup.changes, ItsValues) // the box says so, even if the caller has not compared the setups
 	}
 	v.Progress = r.progressOn(setup, v.Progress)
 	// That it has unblocked a release is only likely, and no reason to take the setup back.

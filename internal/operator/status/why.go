@@ -19,8 +19,8 @@ var unread = map[reason.Code]Explanation{
 		"what the reason says. If this lasts, find out who restored an old state of the store"},
 }
 
-// Code is that of a row's most important reason. The reason for a rollback that failed says why the new build was
-// given up, which is not what needs somebody now.
+// Code is that of a row's most important reason. The reason for a rollback that failed says why the new build was given
+// up, which is not what needs attention now.
 func (r Row) Code() reason.Code {
 	if code := r.Reason.Code(); code != "" && r.State != RollbackFailed {
 		return code

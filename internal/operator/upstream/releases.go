@@ -326,7 +326,8 @@ func (r *Releases) receive(ctx context.Context, rel, name string, part *os.File)
 	case http.StatusRequestedRangeNotSatisfiable: // nothing is missing
 		return nil
 	case http.StatusOK: // the server ignored the range, and begins at the first byte
-		if have, err = 0, part.Truncate(0); err == nil {
+		have = 0
+		if err = part.Truncate(0); err == nil {
 			_, err = part.Seek(0, io.SeekStart)
 		}
 		if err != nil {

@@ -11,10 +11,10 @@ import (
 	"sluice/internal/outcome"
 )
 
-// Disk writes an operator's files. He may run two commands at once, and most files have no lock.
+// Disk writes an operator's files. Two commands may run at once, and most files have no lock.
 var Disk = &durable.Disk{Shared: true, FollowLinks: true}
 
-// A NoFile is a file that somebody has named, and that is not there.
+// A NoFile is a file that the user has named, and that is not there.
 type NoFile struct{ Path, Do string }
 
 func (e *NoFile) Error() string { return fmt.Sprintf("there is no file %q. %s", e.Path, e.Do) }
@@ -22,13 +22,13 @@ func (e *NoFile) Error() string { return fmt.Sprintf("there is no file %q. %s", 
 // Is makes it one of the errors that mean so.
 func (e *NoFile) Is(target error) bool { return target == fs.ErrNotExist }
 
-// Read reads a file that somebody has named. do says what to do if it is not there.
+// Read reads a file that the user has named. do says what to do if it is not there.
 func Read(path string, limit int64, do string) ([]byte, error) {
 	data, err := durable.ReadFile(path, limit)
 	return data, Explain(path, do, err)
 }
 
-// Explain puts an error about a file that somebody has named into words for a person.
+// Explain puts an error about a file that the user has named into words for a person.
 func Explain(path, do string, err error) error {
 	var system *fs.PathError
 	switch {

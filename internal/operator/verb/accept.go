@@ -24,8 +24,8 @@ type AcceptBoxes struct {
 // An AcceptPlan has the boxes to accept.
 type AcceptPlan struct {
 	Boxes map[contract.Label]contract.AcceptedBox
-	// ChangedKind has those that were accepted as another kind. They are only accepted by name: whoever has compromised
-	// one would get the secrets of its new kind.
+	// ChangedKind has those that were accepted as another kind. They are only accepted by name: an attacker who has
+	// compromised one would get the secrets of its new kind.
 	ChangedKind map[contract.Label]contract.AcceptedBox
 
 	repo *repo.Repo

@@ -46,7 +46,8 @@ func CreateDeployment(ctx context.Context, s store.Store, dir string, d contract
 	if err != nil {
 		return nil, err
 	}
-	if err = writeFirstTrust(ctx, h, s, now); errors.Is(err, profile.ErrUnknown) { // somebody was faster. The keys stay
+	err = writeFirstTrust(ctx, h, s, now)
+	if errors.Is(err, profile.ErrUnknown) { // another init was faster. The keys stay
 		err = errors.Join(err, os.Remove(h.File()))
 	}
 	return h, err
@@ -61,7 +62,7 @@ func Unprepared(ctx context.Context, s store.Store) error {
 	case err != nil:
 		return err
 	}
-	return prepared(s, data)
+	return errHoldsDeployment(s, data)
 }
 
 // writeFirstTrust writes the first trust document.
@@ -73,13 +74,13 @@ func writeFirstTrust(ctx context.Context, h *profile.Home, s store.Store, now ti
 		case rerr != nil:
 			return errors.Join(err, rerr)
 		case string(there) != string(data): // otherwise only the answer was lost
-			return prepared(s, there)
+			return errHoldsDeployment(s, there)
 		}
 	}
 	return repo.BumpSerial(ctx, s, now)
 }
 
-func prepared(s store.Store, first []byte) error {
+func errHoldsDeployment(s store.Store, first []byte) error {
 	return outcome.Config("%s already holds a deployment, and %w.\n%s", s, profile.ErrUnknown, claim(first))
 }
 
@@ -93,7 +94,7 @@ func claim(first []byte) string {
 		rotate.Fingerprint(set.Document))
 }
 
-// Claim says what a store claims about itself, to somebody who does not know its deployment.
+// Claim says what a store claims about itself, to a machine that does not know its deployment.
 func Claim(ctx context.Context, s store.Store) string {
 	data, err := store.TrustDocument(ctx, s, 1)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // followEvery is how often the heartbeats are read while a promote is followed.
 const followEvery = 2 * time.Second
 
-// A Followed is a promote whose boxes somebody waits for.
+// A Followed is a promote whose boxes the command waits for.
 type Followed struct {
 	repo.Head
 	Parts     status.Parts // the components that it changes, if it promotes a setup
@@ -121,7 +121,7 @@ func Poll(ctx context.Context, r *repo.Repo, all []*Followed) {
 	var rows []status.Row
 	if err == nil {
 		rows, err = s.Rows(ctx)
-		trusted := status.Trusted(rows) // a stranger would never take a promote
+		trusted := status.Trusted(rows) // a made-up box would never take a promote
 		rows = slices.DeleteFunc(rows, func(r status.Row) bool { return !trusted(r) })
 	}
 	for _, f := range all {

@@ -53,11 +53,13 @@ func (f Forget) Plan(ctx context.Context, s *repo.Snapshot) (*ForgetPlan, error)
 	if unknown != nil && p.User == nil {
 		return nil, unknown
 	}
-	if p.Box = unknown == nil; !p.Box {
+	p.Box = unknown == nil
+	if !p.Box {
 		return p, nil
 	}
 	rows, err := s.Rows(ctx)
-	if p.Kind = status.KindOf(rows, f.Label); p.Kind != "" {
+	p.Kind = status.KindOf(rows, f.Label)
+	if p.Kind != "" {
 		p.Secrets, err = setups.SecretsOf(ctx, s, p.Kind, f.Label)
 	}
 	if err != nil {
@@ -120,17 +122,17 @@ func denyShared(ctx context.Context, s *repo.Snapshot, label contract.Label) err
 	if !shared {
 		return nil
 	}
-	fleet, query, asked := strings.Cut(fleet, "?")
-	if asked {
+	fleet, query, hasQuery := strings.Cut(fleet, "?")
+	if hasQuery {
 		above += "?" + query
 	}
-	whole, err := store.Open(above)
+	bucket, err := store.Open(above)
 	if err != nil {
 		return err
 	}
-	_, etag, err := token.Read(ctx, whole, "")
+	_, etag, err := token.Read(ctx, bucket, "")
 	if err == nil && etag != "" { // otherwise no door serves the whole bucket
-		err = token.Deny(ctx, whole, label, strings.Trim(fleet, "/"), s.Now())
+		err = token.Deny(ctx, bucket, label, strings.Trim(fleet, "/"), s.Now())
 	}
 	if errors.Is(err, store.ErrDenied) {
 		s.Notice(fmt.Sprintf("The token of %s may still work at a door: whoever runs it must run 'sluice token %[1]s -deny "+

@@ -24,16 +24,17 @@ func History(ctx context.Context, s *repo.Snapshot, c contract.Component,
 		return nil, err
 	}
 	others := func(t contract.Target) bool { return c != "" && t.Component != c || ch != "" && t.Channel != ch }
-	if targets = slices.DeleteFunc(targets, others); len(targets) == 0 && c != "" {
+	targets = slices.DeleteFunc(targets, others)
+	if len(targets) == 0 && c != "" {
 		return nil, s.NotPromoted(ctx, contract.Target{Component: c, Channel: ch})
 	}
 	out := []status.Change{}
 	all, errs := s.Heads(ctx, targets...)
 	var current []contract.Pointer
-	for _, shown := range all {
-		current = append(current, shown.Pointer)
-		for _, a := range shown.Payload.Audit {
-			out = append(out, status.Change{Component: shown.Component, Channel: shown.Channel, Action: a.Action, From: a.From,
+	for _, head := range all {
+		current = append(current, head.Pointer)
+		for _, a := range head.Payload.Audit {
+			out = append(out, status.Change{Component: head.Component, Channel: head.Channel, Action: a.Action, From: a.From,
 				To: a.To, By: a.Actor, At: a.At})
 		}
 	}

@@ -122,7 +122,7 @@ func (p *InitPlan) Commit(ctx context.Context, progress Progress) (result InitRe
 	if _, err := first.Commit(ctx, progress); err != nil {
 		return result, err
 	}
-	// Whoever gets the deployment file from now on knows that there is a setup: nobody can remove it unnoticed.
+	// From now on the deployment file says that there is a setup, so it can't be removed unnoticed.
 	return result, Renew(ctx, p.Store, result.Home, result.Home.Deployment)
 }
 
@@ -176,7 +176,7 @@ func recoveryKey(file string, s store.Store) (ed25519.PublicKey, error) {
 	return key.Public().(ed25519.PublicKey), nil
 }
 
-// recoveryText stands above the recovery key, for whoever finds the print in ten years.
+// recoveryText stands above the recovery key, for the person who finds the printout in ten years.
 const recoveryText = `Recovery key of the Sluice deployment in
     %s
 made on %s. Print this page and keep it in a safe. Then delete the file.

@@ -41,7 +41,8 @@ func (r Refresh) Plan(ctx context.Context, s *repo.Snapshot) (*RefreshPlan, erro
 		if err == nil {
 			err = cmp.Or(s.Signs(head.Target()), s.CheckRenewal(ctx, head.Pointer, r.Renewal))
 		}
-		if errs = append(errs, err); err == nil {
+		errs = append(errs, err)
+		if err == nil {
 			p.Heads = append(p.Heads, head)
 		}
 	}
@@ -71,7 +72,8 @@ func (p *RefreshPlan) Commit(ctx context.Context) ([]repo.Head, error) {
 	var errs []error
 	for _, head := range p.Heads {
 		next, err := s.Refresh(ctx, head, p.request.Renewal)
-		if errs = append(errs, err); err == nil {
+		errs = append(errs, err)
+		if err == nil {
 			renewed = append(renewed, next)
 		}
 	}

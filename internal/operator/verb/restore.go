@@ -15,8 +15,8 @@ import (
 	"sluice/internal/store"
 )
 
-// Restore writes a store that is lost, or that is an old copy, anew from the home. It puts back what was signed, byte
-// for byte: so it needs no signing key, and to a box nothing has happened.
+// Restore rebuilds a store that is lost, or that is an old copy, from the home. It puts back what was signed, byte for
+// byte: so it needs no signing key, and to a box nothing has happened.
 type Restore struct {
 	Home     *profile.Home
 	Store    store.Store

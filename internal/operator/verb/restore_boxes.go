@@ -81,11 +81,11 @@ func (p *RestorePlan) planEnrolments(ctx context.Context, accepted contract.Boxe
 		if _, there := slices.BinarySearch(stored, contract.EnrolmentKey(label)); there || gone {
 			continue
 		}
-		said := contract.Enrolment{Envelope: contract.One, Deployment: p.snapshot.Trust.Document.Deployment,
+		enrolment := contract.Enrolment{Envelope: contract.One, Deployment: p.snapshot.Trust.Document.Deployment,
 			PromotedAt: contract.At(p.snapshot.Now()),
 			Payload:    contract.EnrolmentPayload{Schema: contract.One, Label: label, BoxKeys: keys}}
 		p.enrolments = append(p.enrolments, restoredObject{key: contract.EnrolmentKey(label),
-			data: trust.Sign(contract.EnrolmentLadder, said.Encode(), enrolmentKey).Encode()})
+			data: trust.Sign(contract.EnrolmentLadder, enrolment.Encode(), enrolmentKey).Encode()})
 	}
 	return nil
 }

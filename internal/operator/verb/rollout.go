@@ -26,7 +26,7 @@ type Guard struct {
 	Timeout   time.Duration
 }
 
-// Follows reports whether anybody waits for the boxes.
+// Follows reports whether the command waits for the boxes.
 func (g Guard) Follows() bool { return g.Wait || g.HaltAfter > 0 }
 
 // maxAhead is how far ahead Rollout.At may be. Boxes act on a promote when they see it, and do not wait for its time.

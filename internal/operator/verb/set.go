@@ -23,7 +23,7 @@ type Set struct {
 	Scope   SetupScope
 	Lines   []string // KEY=VALUE; an empty value takes a line away
 	Secret  *Secret
-	Again   bool // the secrets are encrypted anew
+	Again   bool // the secrets are encrypted again
 	Rollout Rollout
 	Brief   bool // only the plan's warnings are shown: see forecast.Request
 }
@@ -33,7 +33,7 @@ type SetupScope struct {
 	Channel contract.Channel // of component box; "": that of Box, or else DefaultChannel
 	Box     contract.Label   // "": all boxes of the channel
 	New     bool             // nothing needs to be promoted there yet
-	Replace bool             // a setup that is gone or damaged is begun anew
+	Replace bool             // a setup that is gone or damaged is replaced by an empty one
 }
 
 // DefaultChannel is the channel of a request that names none.

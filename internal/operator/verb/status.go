@@ -45,7 +45,8 @@ func (request Status) Read(ctx context.Context, s *repo.Snapshot) (StatusResult,
 	if request.Channel != "" {
 		rows = slices.DeleteFunc(slices.Clone(rows), func(r status.Row) bool { return r.Channel != request.Channel })
 	}
-	result := StatusResult{Rows: rows, Advice: Advice(s, all, request.Remote), Expiries: status.Expiries(rows, s.Trust, s.Now())}
+	result := StatusResult{Rows: rows, Advice: Advice(s, all, request.Remote),
+		Expiries: status.Expiries(rows, s.Trust, s.Now())}
 	result.Streams, result.PastDays = status.Streams(rows, s.Now())
 	if len(request.Words) == 0 && request.Channel == "" {
 		result.Streams = append(result.Streams, Unfollowed(ctx, s, result.Streams)...)
@@ -107,14 +108,14 @@ func Advice(s *repo.Snapshot, rows []status.Row, remote bool) []string {
 // Unfollowed returns what is promoted where no box follows it.
 func Unfollowed(ctx context.Context, snapshot *repo.Snapshot, followed []status.Stream) (out []status.Stream) {
 	all, err := snapshot.Targets(ctx)
-	if err != nil { // then whoever looks has heard of it already
+	if err != nil { // the caller has reported it already
 		return nil
 	}
 	all = slices.DeleteFunc(all, func(t contract.Target) bool {
 		return t.Component == layout.Box || slices.ContainsFunc(followed, func(s status.Stream) bool { return s.Target == t })
 	})
-	shown, errs := snapshot.Heads(ctx, all...)
-	for i, p := range shown {
+	heads, errs := snapshot.Heads(ctx, all...)
+	for i, p := range heads {
 		if errs[i] == nil && !p.PromotedAt.IsZero() {
 			out = append(out, status.Stream{Target: all[i], Release: p.Payload.Current.Version, Since: p.PromotedAt.Time})
 		}

@@ -73,7 +73,7 @@ func (from OtherChannel) head(ctx context.Context, s *repo.Snapshot, u Update) (
 	case head.PromotedAt.IsZero():
 		return head, s.NotPromoted(ctx, target)
 	}
-	// Whoever writes to the store may show what was withdrawn.
+	// An attacker who can write to the store may replay what was withdrawn.
 	return head, trust.Expired(target, head.Payload.ExpiresAt, contract.At(s.Now()))
 }
 
@@ -104,7 +104,8 @@ func skipUnlessProven(ctx context.Context, p *Plan, source, head repo.Head, minA
 const CurrentFile = "current.json"
 
 // since returns when the current release came to the channel. Promoting it again changes nothing. It is never before
-// this machine first found it there: the signed times may be those of a thief, which somebody has signed since then.
+// this machine first found it there: the signed times may be those of a thief, which an operator has signed again
+// since.
 func since(ctx context.Context, s *repo.Snapshot, head repo.Head) (contract.Time, error) {
 	if s.Home.Dir == "" {
 		return contract.Time{}, outcome.Config("-min-age counts from when this machine first saw the release, and it " +

@@ -123,8 +123,7 @@ func (v Vendor) platforms(ctx context.Context, s *repo.Snapshot, sums upstream.S
 	return offered, nil
 }
 
-// forgotten is how long a box may be silent before its platform no longer counts for
-// NeededPlatforms.
+// forgotten is how long a box may be silent before its platform is left out of NeededPlatforms.
 const forgotten = 30 * 24 * time.Hour
 
 // NeededPlatforms returns the platforms of the boxes that follow a component, or of all boxes
