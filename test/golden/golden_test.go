@@ -23,6 +23,7 @@ func (p *pretended) Failed() bool                      { return p.failure != "" 
 func (p *pretended) Cleanup(f func())                  { p.cleanups = append(p.cleanups, f) }
 func (p *pretended) Error(args ...any)                 { p.failure += fmt.Sprint(args...) }
 func (p *pretended) Errorf(format string, args ...any) { p.failure += fmt.Sprintf(format, args...) }
+func (p *pretended) Fatalf(format string, args ...any) { p.Errorf(format, args...) }
 
 // says runs a test that says these things, and returns why it has failed.
 func says(t *testing.T, name string, things ...any) string {
@@ -99,10 +100,11 @@ func TestMasks(t *testing.T) {
 		{"digest", strings.Repeat("a1", 32) + " E7620F1842B4E81F decade", "HEX HEX decade"},
 		{"fingerprint", "d8fdc4d0 05d827e3 4ed2b146 5fa7e9ee", "HEX"},
 		{"duration", "1m3.5s, 20ms, 3 boxes, s3", "DURATION, DURATION, 3 boxes, s3"},
+		{"JSON", "json: unable to unmarshal", "json: cannot unmarshal"},
 		{"given", "on my-host", "on HOST"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			got := maskVariable(maskFolders(replace(row.text, []string{"my-host", "HOST", "", "NOTHING"})))
+			got := maskVariable(maskAlways(replace(row.text, []string{"my-host", "HOST", "", "NOTHING"})))
 			if got != row.want {
 				t.Errorf("%s, want %s", got, row.want)
 			}
@@ -114,6 +116,17 @@ func TestVerbatimKeepsTimes(t *testing.T) {
 	renewInEmptyPackage(t)
 	t.Run("row", func(t *testing.T) { Verbatim(t, "5m in "+t.TempDir()) })
 	wantFile(t, "testdata/wording/TestVerbatimKeepsTimes.txt", "## TestVerbatimKeepsTimes/row\n> 5m in $TMP\n")
+}
+
+func TestRefusal(t *testing.T) {
+	renewInEmptyPackage(t)
+	t.Run("refused", func(t *testing.T) { Refusal(t, errors.New("no"), true) })
+	t.Run("accepted", func(t *testing.T) { Refusal(t, nil, false) })
+	wantFile(t, "testdata/wording/TestRefusal.txt", "## TestRefusal/refused\n> no\n")
+	unwanted := &pretended{TB: t}
+	if Refusal(unwanted, errors.New("no"), false); !unwanted.Failed() {
+		t.Error("an error that is not wanted passes")
+	}
 }
 
 func TestFile(t *testing.T) {

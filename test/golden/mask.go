@@ -28,7 +28,11 @@ var variable = []struct {
 	{regexp.MustCompile(`\b(\d+(\.\d+)?(ns|µs|ms|s|m|h|d))+\b`), "DURATION"},
 }
 
-func maskFolders(text string) string { return temporaryFolder.ReplaceAllLiteralString(text, "$TMP") }
+// maskAlways masks what no test can fix.
+func maskAlways(text string) string {
+	text = strings.ReplaceAll(text, "json: unable to ", "json: cannot ") // the JSON library picks one at random
+	return temporaryFolder.ReplaceAllLiteralString(text, "$TMP")
+}
 
 func maskVariable(text string) string {
 	for _, kind := range variable {

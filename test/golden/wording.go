@@ -33,14 +33,26 @@ var (
 // GOLDEN=new writes only the sections that ran. To drop those of subtests that are gone, delete the file first.
 func Wording(t testing.TB, said any, masks ...string) {
 	t.Helper()
-	hear(t, maskVariable(maskFolders(replace(text(t, said), masks))))
+	hear(t, maskVariable(maskAlways(replace(text(t, said), masks))))
 }
 
 // Verbatim is Wording for a text whose times, durations and digests the test has fixed, and wants to see. It masks only
 // temporary folders, and the pairs in masks.
 func Verbatim(t testing.TB, said any, masks ...string) {
 	t.Helper()
-	hear(t, maskFolders(replace(text(t, said), masks)))
+	hear(t, maskAlways(replace(text(t, said), masks)))
+}
+
+// Refusal is for a table of which some rows are refused. It ends the test unless there is an error exactly if one is
+// wanted, and compares that as Verbatim does.
+func Refusal(t testing.TB, err error, wanted bool, masks ...string) {
+	t.Helper()
+	if (err != nil) != wanted {
+		t.Fatalf("an error is wanted: %t, and it is: %v", wanted, err)
+	}
+	if wanted {
+		Verbatim(t, err, masks...)
+	}
 }
 
 func text(t testing.TB, said any) string {
