@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -44,7 +43,8 @@ func history() *ffcli.Command {
 			if err != nil {
 				return err
 			}
-			page, now := screen.On(os.Stdout), time.Now()
+			page := resultPage()
+			now := time.Now()
 			var found any
 			n := 0
 			if box == "" {
@@ -71,13 +71,13 @@ func history() *ffcli.Command {
 				tell("Nothing was promoted there yet.")
 				return nil
 			}
-			return errors.Join(err, page.Print(os.Stdout))
+			return errors.Join(err, showResult(page))
 		}}
 }
 
 // timeline shows a table whose last row is the newest. A browser shows the top first, and a terminal the end.
 func timeline(page *screen.Page, t screen.Table) {
-	if page.Markup {
+	if page.Browser {
 		slices.Reverse(t.Rows)
 	}
 	page.Table(t)

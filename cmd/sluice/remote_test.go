@@ -19,6 +19,7 @@ import (
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/ui/consolejob"
 )
 
 // What people may give through a console is listed in testdata: look at each line that changes. A flag that takes a
@@ -65,7 +66,8 @@ func TestConsoleChoosesTheDeployment(t *testing.T) {
 func TestTokenEnds(t *testing.T) {
 	now := time.Now()
 	for left, says := range map[time.Duration]string{30 * 24 * time.Hour: "", 48 * time.Hour: "ends in 2d"} {
-		if got := tokenEnding(contract.Token{Until: contract.At(now.Add(left))}, now); !strings.Contains(got, says) ||
+		job := consolejob.Job{User: contract.Token{Until: contract.At(now.Add(left))}}
+		if got := tokenEnding(job, now); !strings.Contains(got, says) ||
 			(got == "") != (says == "") {
 			t.Errorf("%s before: %q", left, got)
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -347,11 +348,13 @@ func TestPages(t *testing.T) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			p, body := &screen.Page{Window: screen.Window{Markup: true}}, &strings.Builder{}
+			p := &screen.Page{Window: screen.Window{Browser: true}}
 			show(p)
-			if err := p.Print(body); err != nil {
+			var received screen.Document // as a console does
+			if err := json.Unmarshal(contract.EncodeJSON(p.Document), &received); err != nil {
 				t.Fatal(err)
 			}
+			body := received.HTML()
 			golden(t, filepath.Join("testdata", "pages", name+".html"), fmt.Sprintf(frame, "shops", body, "now"))
 		})
 	}

@@ -17,47 +17,82 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/phrase"
 	"sluice/internal/program"
+	"sluice/internal/ui/consolejob"
 	"sluice/internal/ui/screen"
 )
 
 // This file is the side of the command that a console runs for its users.
 
+// consoleJob returns the job that this process is; nil if no console runs it.
+func consoleJob() *consolejob.Job {
+	job, _ := consolejob.Current() // permitted has ended the command if that can't be read
+	return job
+}
+
 // caller returns the user for whom a console runs this command, if one does.
 func caller() (user contract.Token, remote bool) {
-	user, remote, _, _ = consoleapi.Served() // permitted has ended the command if that can't be read
-	return user, remote
+	if job := consoleJob(); job != nil {
+		return job.User, true
+	}
+	return contract.Token{}, false
 }
 
 // permitted runs a verb only if the user of a console may.
 func (c command) permitted(run verbFunc) verbFunc {
 	return func(ctx context.Context, operands []string) error {
-		user, remote, asks, err := consoleapi.Served()
+		job, err := consolejob.Current()
 		if err != nil {
 			return err
 		}
-		if !remote {
+		if job == nil {
 			return run(ctx, operands)
 		}
-		if err := c.checkPermission(user, operands); err != nil || asks {
+		if err := c.checkPermission(job, operands); err != nil || job.Purpose == consolejob.Check {
 			return err
 		}
-		if text := tokenEnding(user, time.Now()); text != "" && !isPage() { // a page is for several people
+		if err := job.Report(consolejob.Event{Kind: consolejob.Accepted}); err != nil {
+			return err
+		}
+		if text := tokenEnding(*job, time.Now()); text != "" && job.Purpose != consolejob.Page { // which users share
 			tell(text)
 		}
 		return run(ctx, operands)
 	}
 }
 
-func isPage() bool { return os.Getenv(screen.MarkupEnv) != "" }
+// resultPage returns an empty page for what a verb shows.
+func resultPage() *screen.Page {
+	if consoleJob().ShowsPage() {
+		return &screen.Page{Window: screen.Window{Browser: true}}
+	}
+	return screen.On(os.Stdout)
+}
+
+// showResult hands a resultPage to its reader.
+func showResult(page *screen.Page) error {
+	if page.Browser {
+		return consoleJob().Report(consolejob.Event{Kind: consolejob.Shown, Page: page.Document})
+	}
+	return page.Print(os.Stdout)
+}
+
+// reportQuestion tells a console that the command waits for an answer, until done is called. If the console has gone,
+// so has standard input.
+func reportQuestion(answer consolejob.Answer) (done func()) {
+	job := consoleJob()
+	_ = job.Report(consolejob.Event{Kind: consolejob.Asking, Answer: answer})
+	return func() { _ = job.Report(consolejob.Event{Kind: consolejob.Answered}) }
+}
 
 // checkPermission returns an error unless a user may run the verb as it is given.
-func (c command) checkPermission(user contract.Token, operands []string) error {
-	call := verb.Call{Verb: c.path, Operands: operands, Flags: map[string][]string{}, ForPage: isPage()}
+func (c command) checkPermission(job *consolejob.Job, operands []string) error {
+	call := verb.Call{Verb: c.path, Operands: operands, Flags: map[string][]string{},
+		ForPage: job.Purpose == consolejob.Page}
 	c.set.Visit(func(f *flag.Flag) { call.Flags[f.Name] = program.Given(f) })
 	if slices.Equal(call.Flags["deployment"], []string{os.Getenv("SLUICE_DEPLOYMENT")}) { // the console's own choice
 		delete(call.Flags, "deployment")
 	}
-	if err := call.Permitted(user, uploaded); err != nil {
+	if err := call.Permitted(job.User, uploaded); err != nil {
 		return &outcome.StatusError{Status: consoleapi.Denied, Text: err.Error()}
 	}
 	return nil
@@ -87,10 +122,10 @@ func offers(t contract.Target, all ...screen.Do) (allowed []screen.Do) {
 
 // tokenEnding warns a user whose token ends soon, who would otherwise notice it when they have to
 // halt a bad release.
-func tokenEnding(who contract.Token, now time.Time) string {
-	if who.Until.Sub(now) > status.ExpiryWarning {
+func tokenEnding(job consolejob.Job, now time.Time) string {
+	if job.User.Until.Sub(now) > status.ExpiryWarning {
 		return ""
 	}
 	return fmt.Sprintf("Your token ends %s. Get a new one from another owner, or on the console's machine, and run "+
-		"'sluice join %s'", phrase.When(who.Until.Time, now), consoleapi.Address())
+		"'sluice join %s'", phrase.When(job.User.Until.Time, now), job.URL)
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -100,13 +99,13 @@ func (f *setFlags) show(ctx context.Context, scope verb.SetupScope) error {
 		}
 		return f.result(map[string]any{"schema": contract.One, "channel": channel, "setup": sections})
 	}
-	if page := screen.On(os.Stdout); page.Markup {
+	if page := resultPage(); page.Browser {
 		kinds, err := setups.Kinds(ctx, s)
 		if err != nil {
 			return err
 		}
 		showSetupPage(page, channel, setup, kinds)
-		return page.Print(os.Stdout)
+		return showResult(page)
 	}
 	switch text := strings.TrimSpace(string(setup.Encode())); {
 	case text != "":

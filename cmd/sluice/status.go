@@ -107,9 +107,9 @@ func (f *statusFlags) print(view statusView, err error) error {
 		}
 		return err
 	}
-	page := screen.On(os.Stdout)
+	page := resultPage()
 	view.show(page)
-	return page.Print(os.Stdout)
+	return showResult(page)
 }
 
 // follow shows the boxes until it is stopped. A store that is away may answer the next time.

@@ -73,11 +73,9 @@ func (f *statusFlags) publish(ctx context.Context, r *repo.Repo, request verb.St
 		if err != nil {
 			return err
 		}
-		p, body := &screen.Page{Window: screen.Window{Markup: true, Alone: true}}, &strings.Builder{}
+		p := &screen.Page{Window: screen.Window{Browser: true}}
 		view.show(p)
-		if err := p.Print(body); err != nil {
-			return err
-		}
+		body := p.Document.StaticHTML()
 		return write("index.html", fmt.Appendf(nil, frame, html.EscapeString(filepath.Base(r.Home.Dir)), body,
 			view.now.UTC().Format(time.RFC1123)))
 	}

@@ -38,7 +38,7 @@ func (v statusView) show(p *screen.Page) {
 	if v.all {
 		troubles = apart(need)
 	}
-	if p.Markup {
+	if p.Browser {
 		v.browser(p, troubles, rest)
 	} else {
 		v.terminal(p, troubles, rest)
@@ -68,7 +68,7 @@ func (v statusView) terminal(p *screen.Page, troubles [][]status.Row, rest []sta
 
 func (v statusView) browser(p *screen.Page, troubles [][]status.Row, rest []status.Row) {
 	if c := status.Count(v.Rows); c.Boxes > 0 {
-		p.Headline(tones[c.Worst()], c.String())
+		p.Summary(tones[c.Worst()], c.String())
 	}
 	if v.all {
 		troubles = append(troubles, apart(rest)...)

@@ -17,6 +17,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/ui/consolejob"
 )
 
 // progress shows a bar on a terminal, and nothing elsewhere. The caller tells done how
@@ -70,6 +71,7 @@ func readSecret(ctx context.Context, name string, limit int) (text []byte, err e
 			return nil, serr
 		}
 		program.Eprintf("%s: ", name)
+		defer reportQuestion(consolejob.Text)()
 		done := make(chan struct{})
 		go func() {
 			text, err = term.ReadPassword(in)
@@ -109,7 +111,7 @@ func ask(ctx context.Context, question, otherwise string) error {
 	if !term.IsTerminal(int(os.Stdin.Fd())) {
 		return outcome.Usage("%s There is no terminal to ask: %s", question, otherwise)
 	}
-	said, err := answer(ctx, question+" [y/N]", "")
+	said, err := readAnswer(ctx, question+" [y/N]", consolejob.YesOrNo)
 	if said = strings.ToLower(said); err == nil && (said == "y" || said == "yes") {
 		return nil
 	}
@@ -118,11 +120,17 @@ func ask(ctx context.Context, question, otherwise string) error {
 
 // answer asks the person at the terminal for a line. An empty one means what is usual.
 func answer(ctx context.Context, question, usual string) (string, error) {
+	said, err := readAnswer(ctx, question, consolejob.Text)
+	return cmp.Or(said, usual), err
+}
+
+func readAnswer(ctx context.Context, question string, kind consolejob.Answer) (string, error) {
 	program.Eprintf("%s ", question)
+	defer reportQuestion(kind)()
 	line := make(chan string, 1)
 	go func() {
 		text, _ := bufio.NewReader(os.Stdin).ReadString('\n')
-		line <- cmp.Or(strings.TrimSpace(text), usual)
+		line <- strings.TrimSpace(text)
 	}()
 	select {
 	case text := <-line:

@@ -10,7 +10,6 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
-	"sluice/internal/consoleapi"
 	"sluice/internal/contract"
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/verb"
@@ -140,9 +139,12 @@ func commitToken(ctx context.Context, out output, plan *verb.TokenPlan, home *pr
 	case verb.TokenForBox:
 		program.Eprintf("This is now the only token of box %s. Keep it: it is not stored anywhere.\n", plan.Label)
 	case verb.TokenForUser:
+		address := "https://CONSOLE:8444/" + filepath.Base(home.Dir)
+		if job := consoleJob(); job != nil {
+			address = cmp.Or(job.URL, address)
+		}
 		program.Eprintf("This is now the only token of %s, who is %s until %s. Keep it: it is not stored anywhere. "+
-			"With it, run 'sluice join %s'\n", plan.Label, plan.Role, made.Until.Format(time.DateOnly),
-			cmp.Or(consoleapi.Address(), "https://CONSOLE:8444/"+filepath.Base(home.Dir)))
+			"With it, run 'sluice join %s'\n", plan.Label, plan.Role, made.Until.Format(time.DateOnly), address)
 	}
 	return out.result(tokenDocument{Schema: contract.One, Action: plan.Action, Label: plan.Label, Role: plan.Role,
 		Token: made.Secret, Until: made.Until})

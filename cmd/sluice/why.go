@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -50,13 +49,13 @@ func why() *ffcli.Command {
 				}
 				return program.PrintJSON(contract.EncodeJSON(out))
 			}
-			p := screen.On(os.Stdout)
+			p := resultPage()
 			explain(p, rows, status.BoxHistory(rows), time.Now())
 			if logs != "" {
 				p.Line(screen.Plain, "What the service that failed last logged:")
 				p.Text(strings.TrimSpace(logs))
 			}
-			return p.Print(os.Stdout)
+			return showResult(p)
 		})}
 }
 

@@ -272,7 +272,7 @@ func (c *Client) insist(ctx context.Context, method, path string, body []byte) {
 	}
 }
 
-// lost returns why somebody can't reach his job any more, nil if he may try again.
+// lost returns why a job can't be reached any more; nil if another try may help.
 func lost(status int) error {
 	switch status {
 	case http.StatusNotFound, http.StatusGone:

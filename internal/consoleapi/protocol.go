@@ -7,15 +7,10 @@ package consoleapi
 
 import (
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"io"
-	"os"
 	"slices"
-	"strconv"
 	"time"
-
-	"sluice/internal/contract"
 )
 
 // An Order is a command line to run.
@@ -26,7 +21,7 @@ type Order struct {
 	Rows     uint16   `json:"rows"`
 	Plain    bool     `json:"plain"` // without colour
 	URL      string   `json:"url"`   // of the deployment, as the caller reaches it
-	Asks     bool     `json:"asks"`  // only whether he may: what he would upload has no id yet
+	Asks     bool     `json:"asks"`  // only check that the user may: an upload has no id yet
 }
 
 // Again says what to do about a command with these arguments, of which nobody knows how far it came.
@@ -83,36 +78,5 @@ func ReadFrame(r io.Reader) (stream byte, data []byte, err error) {
 	return head[0], data, err
 }
 
-// Variables by which a console tells the command whom it runs for, and whether it only asks if he may.
-const (
-	forEnv  = "CONSOLE_FOR"
-	asksEnv = "CONSOLE_ASKS"
-	urlEnv  = "CONSOLE_URL"
-)
-
-// Denied is the exit status of a command that somebody may not run (EX_NOPERM, sysexits.h).
+// Denied is the exit status of a command that a user may not run (EX_NOPERM, sysexits.h).
 const Denied = 77
-
-// Served returns for whom this command runs, if a console runs it. With asks it must do nothing but say whether
-// he may.
-func Served() (who contract.Token, served, asks bool, err error) {
-	text, served := os.LookupEnv(forEnv)
-	if served {
-		err = json.Unmarshal([]byte(text), &who)
-	}
-	return who, served, os.Getenv(asksEnv) != "", err
-}
-
-// Address returns where others reach the deployment for which this command runs, if a console runs it.
-func Address() string { return os.Getenv(urlEnv) }
-
-// Env returns the variables that tell a command for whom it runs, where he reaches the deployment, and whether it only
-// asks if he may.
-func Env(who contract.Token, url string, asks bool) []string {
-	text, _ := json.Marshal(who) // of valid names
-	env := []string{forEnv + "=" + string(text), urlEnv + "=" + url}
-	if asks {
-		env = append(env, asksEnv+"="+strconv.FormatBool(asks))
-	}
-	return env
-}

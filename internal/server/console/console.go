@@ -1,6 +1,7 @@
 // Package console runs the operator's command for people and build servers who hold neither the signing key
 // nor the store's credentials. There is one implementation of each verb, the command itself: the console finds
-// out who somebody is, and the command, which knows its verbs and flags, decides what he may do (consoleapi.Served).
+// out who a user is. The command, which knows its flags, checks them against verb.Policies and reports events
+// (package consolejob).
 package console
 
 import (
@@ -62,11 +63,11 @@ type Console struct {
 	taken     map[string]int // places, by whose they are and what for
 }
 
-// A visitor is somebody who has proved who he is.
+// A visitor is an authenticated user.
 type visitor struct {
 	contract.Token
 	fleet string
-	hash  contract.Digest // of his token
+	hash  contract.Digest // of the token
 }
 
 // A route is something to ask for.
@@ -87,19 +88,19 @@ var routes = []route{
 	{"POST /{fleet}/jobs/{id}/input", contract.RoleViewer, false, (*Console).input},
 	{"DELETE /{fleet}/jobs/{id}", contract.RoleViewer, false, (*Console).stop},
 
-	{"GET /{$}", "", true, (*Console).lists},
+	{"GET /{$}", "", true, (*Console).getDeployments},
 	{"POST /{$}", "", true, (*Console).signIn},
 	{"POST /bye", "", true, (*Console).signOut},
 	{"GET /style.css", "", true, (*Console).asset},
 	{"GET /live.js", "", true, (*Console).asset},
 	{"GET /icon.svg", "", true, (*Console).asset},
 	{"GET /{fleet}", "", true, (*Console).slash},
-	{"GET /{fleet}/{$}", contract.RoleViewer, true, (*Console).shows},
-	{"GET /{fleet}/{verb}", contract.RoleViewer, true, (*Console).shows},
-	{"GET /{fleet}/run", contract.RoleBuild, true, (*Console).offers},
-	{"POST /{fleet}/run", contract.RoleBuild, true, (*Console).types},
-	{"GET /{fleet}/job", contract.RoleViewer, true, (*Console).watches},
-	{"POST /{fleet}/job", contract.RoleViewer, true, (*Console).says},
+	{"GET /{fleet}/{$}", contract.RoleViewer, true, (*Console).getPage},
+	{"GET /{fleet}/{verb}", contract.RoleViewer, true, (*Console).getPage},
+	{"GET /{fleet}/run", contract.RoleBuild, true, (*Console).getRun},
+	{"POST /{fleet}/run", contract.RoleBuild, true, (*Console).postRun},
+	{"GET /{fleet}/job", contract.RoleViewer, true, (*Console).getJob},
+	{"POST /{fleet}/job", contract.RoleViewer, true, (*Console).postAnswer},
 }
 
 // Run makes the console ready, until ctx ends. Then it stops its commands, and wait returns when they have ended.
@@ -147,7 +148,7 @@ func (c *Console) Server() *http.Server {
 			switch {
 			case err == nil, begun:
 			case route.page:
-				excuse(out, r, who, err)
+				renderError(out, r, who, err)
 			default:
 				fail(out, err)
 			}
@@ -221,7 +222,7 @@ func refused(err error) *refusal {
 	return r
 }
 
-// admit finds out who asks, and whether he may. Until then nothing is read but who has which token.
+// admit finds out who asks, and whether they may. Until then nothing is read but who has which token.
 func (c *Console) admit(r *http.Request, to route) (who visitor, err error) {
 	if to.page {
 		err = ours(r)
@@ -271,7 +272,7 @@ func (c *Console) known(r *http.Request, given string, fleets ...string) (visito
 	return visitor{}, err
 }
 
-// stranger is the answer to whoever is unknown. He learns nothing, not even which deployments there are.
+// stranger is the answer to an unknown caller, who learns nothing, not even which deployments there are.
 var stranger = refuse(http.StatusUnauthorized, "this token is not valid here, or no longer")
 
 // holder returns whose token has a hash.
@@ -336,7 +337,7 @@ func send(w http.ResponseWriter, status int, kind string, data []byte) {
 	_, _ = w.Write(data) // the caller may have gone
 }
 
-// me tells a caller who he is.
+// me says whose token the caller has.
 func (c *Console) me(w http.ResponseWriter, _ *http.Request, who visitor) error {
 	answer(w, http.StatusOK, who.Token)
 	return nil

@@ -56,6 +56,14 @@ func (a asked) Get(ctx context.Context, key string, limit int64, unless string) 
 	return a.Store.Get(ctx, key, limit, unless)
 }
 
+// prelude lets a script do what the command does: accept its order, unless that is `denied`, and ask.
+const prelude = `report() { echo "$1" >&"$CONSOLE_EVENTS"; }
+ask() { printf '%s' "$2" >&2; report '{"kind":"asking","answer":"'$1'"}'; read answer; report '{"kind":"answered"}'; }
+[ "$1" != denied ] || { echo 'not for you' >&2; exit 77; }
+[ -z "$CONSOLE_ASKS" ] || exit 0
+report '{"kind":"accepted"}'
+`
+
 func newDesk(t *testing.T, script string) *desk {
 	t.Helper()
 	d := &desk{t: t, dir: t.TempDir()}
@@ -63,8 +71,7 @@ func newDesk(t *testing.T, script string) *desk {
 	left := filepath.Join(d.dir, "uploads", workFolder, "upload-1") // by a console that was killed
 	d.must(os.MkdirAll(filepath.Dir(left), 0o755))
 	d.must(errors.Join(os.WriteFile(beside, nil, 0o644), os.WriteFile(left, nil, 0o644)))
-	d.must(os.WriteFile(command, []byte("#!/bin/sh\necho x >>"+d.dir+"/ran\n[ -z \"$CONSOLE_ASKS\" ] || exit 0\n"+script),
-		0o755))
+	d.must(os.WriteFile(command, []byte("#!/bin/sh\necho x >>"+d.dir+"/ran\n"+prelude+script), 0o755))
 	for _, name := range []string{"shops", "other"} {
 		d.must(os.Mkdir(filepath.Join(d.dir, name), 0o755))
 	}
@@ -612,7 +619,7 @@ func TestFailures(t *testing.T) {
 		t.Run(says, func(t *testing.T) {
 			command, browser := httptest.NewRecorder(), httptest.NewRecorder()
 			fail(command, err)
-			excuse(browser, httptest.NewRequest("GET", "/", nil), visitor{}, err)
+			renderError(browser, httptest.NewRequest("GET", "/", nil), visitor{}, err)
 			for _, said := range []string{command.Body.String(), browser.Body.String()} {
 				if !strings.Contains(said, says) || strings.Contains(said, "secret") {
 					t.Error(said)
@@ -689,9 +696,9 @@ func (s stopper) Write(p []byte) (int, error) { s.stop(); return s.Writer.Write(
 // make it send does nothing.
 func TestPages(t *testing.T) {
 	d := newDesk(t, `case $1 in
-		status) echo "<b>a box</b>$CONSOLE_MARKUP<table><tr><td>shop-1</table>$CONSOLE_MARKUP";;
-		*) printf 'Promote it? [y/N] ' >&2; read answer; echo "you said $answer";
-			printf 'Your name: '; read answer; echo "and $answer";;
+		status) echo "<b>a box</b>"; report '{"kind":"shown","page":[{"Kind":"table","Table":'\
+'{"Columns":[{"Title":"BOX"}],"Rows":[{"Cells":["shop-1<i>"]}]}}]}';;
+		*) ask yes-or-no 'Promote it? [y/N] '; echo "you said $answer" >&2; ask text 'Name:'; echo "and $answer";;
 	esac`)
 	later := time.Now().Add(time.Hour)
 	ann, eve := d.token(d.people, "ann", contract.RoleOwner, later), d.token(d.people, "eve", contract.RoleViewer, later)
@@ -725,7 +732,7 @@ func TestPages(t *testing.T) {
 		t.Errorf("%d %s", status, page)
 	}
 	if status, page := ask(one, "POST", "/", url.Values{"token": {ann}}, own); status != 200 ||
-		!strings.Contains(page, "&lt;b&gt;a box&lt;/b&gt;") || !strings.Contains(page, "<td>shop-1") ||
+		!strings.Contains(page, "&lt;b&gt;a box&lt;/b&gt;") || !strings.Contains(page, "<td>shop-1&lt;i&gt;") ||
 		!strings.Contains(page, "/shops/run") {
 		t.Errorf("%d %s", status, page)
 	}
@@ -791,9 +798,9 @@ func TestPages(t *testing.T) {
 // A browser can be signed in to several deployments, finds each by its token alone, and is told how its boxes are. It
 // sees only those whose tokens count.
 func TestSeveralDeployments(t *testing.T) {
-	d := newDesk(t, `printf %s "$CONSOLE_MARKUP"
-		[ -e `+"${0%/*}/empty"+` ] || echo "<h2 class=\"good\">3 of 3 current in $SLUICE_DEPLOYMENT &amp; well</h2>"
-		echo "<h3>Releases</h3>$CONSOLE_MARKUP"`)
+	d := newDesk(t, `report '{"kind":"shown","page":[{"Kind":"heading","Text":"Releases"}]}'
+		[ -e "${0%/*}/empty" ] ||
+		report '{"kind":"shown","page":[{"Kind":"summary","Text":"3 of 3 current in '$SLUICE_DEPLOYMENT' & well"}]}'`)
 	later := time.Now().Add(time.Hour)
 	other, err := store.Open("file://" + filepath.Join(d.dir, "other"))
 	d.must(err)
@@ -887,7 +894,7 @@ func TestScratch(t *testing.T) {
 
 // Questions that nobody answers don't keep somebody from what he has to do now.
 func TestOldQuestionsMakeWay(t *testing.T) {
-	d := newDesk(t, `[ "$1" = halt ] || { printf 'Promote it? [y/N] ' >&2; read answer; }; echo halted`)
+	d := newDesk(t, `[ "$1" = halt ] || ask yes-or-no 'Promote it?'; echo halted`)
 	c := d.client(d.token(d.people, "ann", contract.RoleOwner, time.Now().Add(time.Hour)))
 	who, err := c.Me(t.Context())
 	d.must(err)
@@ -897,7 +904,7 @@ func TestOldQuestionsMakeWay(t *testing.T) {
 		d.must(err)
 	}
 	d.await("all questions", func() bool {
-		return !slices.ContainsFunc(d.console.open(), func(j *job) bool { _, _, asks := j.out.prompt(); return !asks })
+		return !slices.ContainsFunc(d.console.open(), func(j *job) bool { return !j.questions.current().open() })
 	})
 	var out strings.Builder
 	if status, err := c.Run(t.Context(), consoleapi.Order{Args: []string{"halt"}}, nil, &out, io.Discard); status != 0 ||

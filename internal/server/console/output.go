@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -10,7 +11,7 @@ import (
 )
 
 const (
-	// keepOutput is how much of a job's output is kept, in bytes: a caller who has lost his connection goes on where he
+	// keepOutput is how much of a job's output is kept, in bytes: a caller whose connection was lost goes on where it
 	// was.
 	keepOutput = 1 << 20
 	// nextTime is how long a command waits for the next request of whoever reads its output.
@@ -24,9 +25,9 @@ type output struct {
 	data    []byte
 	room    int       // bytes
 	read    int64     // up to here a caller has it
-	until   time.Time // until then he is waited for if he is behind
+	until   time.Time // until then a caller that is behind is waited for
 	ended   bool
-	status  string        // how it has ended
+	status  int           // with which it has ended
 	changed chan struct{} // closed at the next change
 }
 
@@ -56,7 +57,8 @@ func (o *output) write(stream byte, data []byte) {
 		o.data = append(o.data[:0:0], o.data[more:]...)
 	}
 	if stream == consoleapi.Ended {
-		o.ended, o.status = true, string(data)
+		o.ended = true
+		o.status, _ = strconv.Atoi(string(data))
 	}
 	o.change()
 }
@@ -67,8 +69,8 @@ func (o *output) change() {
 	o.changed = make(chan struct{})
 }
 
-// follow notes that a caller has all before a place, and reads on. He can't have more than was written, whatever he
-// says: write drops what he has.
+// follow notes that a caller has all before a place, and reads on. It can't have more than was written, whatever it
+// says: write drops what it has.
 func (o *output) follow(at int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -110,17 +112,8 @@ func (s stream) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// prompt returns what a command asks for that waits for an answer, and where its output is. A prompt ends with a space.
-func (o *output) prompt() (text string, at int64, asks bool) {
-	all, _, over := o.text()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	text = all[strings.LastIndex(all, "\n")+1:]
-	return text, o.start + int64(len(o.data)), !over && strings.HasSuffix(text, " ")
-}
-
 // text returns what a person reads of the output, and how it ended.
-func (o *output) text() (text, status string, over bool) {
+func (o *output) text() (text string, status int, over bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.start > 0 {

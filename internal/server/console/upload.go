@@ -85,7 +85,7 @@ func (c *Console) tooLarge() error {
 func (c *Console) reserve(who visitor, id string, size int64) (*os.File, error) {
 	c.reserving.Lock()
 	defer c.reserving.Unlock()
-	his, err := c.holds(who)
+	theirs, err := c.holds(who)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func (c *Console) reserve(who visitor, id string, size int64) (*os.File, error) 
 		info, err := e.Info()
 		if err == nil {
 			stored += info.Size()
-			if slices.ContainsFunc(his, func(of string) bool { return strings.HasPrefix(path, of) }) {
+			if slices.ContainsFunc(theirs, func(of string) bool { return strings.HasPrefix(path, of) }) {
 				own += info.Size()
 			}
 		}
@@ -127,26 +127,26 @@ func (c *Console) reserve(who visitor, id string, size int64) (*os.File, error) 
 	return f, nil
 }
 
-// holds returns the files that somebody has uploaded, and the folders of his commands. It returns an error if too many
+// holds returns the files that somebody has uploaded, and the folders of their commands. It returns an error if too many
 // files wait.
-func (c *Console) holds(who visitor) (his []string, err error) {
+func (c *Console) holds(who visitor) (theirs []string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, u := range c.uploads {
 		if u.who == who.Label && u.fleet == who.fleet {
-			his = append(his, u.path)
+			theirs = append(theirs, u.path)
 		}
 	}
-	if waiting := len(his); waiting >= maxUploads {
+	if waiting := len(theirs); waiting >= maxUploads {
 		return nil, refuse(http.StatusTooManyRequests, "%d of your files wait for a command already: run it, or wait an hour",
 			waiting)
 	}
 	for _, j := range c.jobs {
 		if j.who.Label == who.Label && j.who.fleet == who.fleet {
-			his = append(his, j.dir+"/")
+			theirs = append(theirs, j.dir+"/")
 		}
 	}
-	return his, nil
+	return theirs, nil
 }
 
 // ignoreGone ignores that a command has removed its file meanwhile.
@@ -178,7 +178,7 @@ func (c *Console) copySlowly(to io.Writer, from io.Reader, control *http.Respons
 	}
 }
 
-// take returns the path of somebody's upload, "" if there is none. It is his from then on.
+// take returns the path of somebody's upload, "" if there is none. The caller owns it from then on.
 func (c *Console) take(who visitor, id string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -241,7 +241,7 @@ func (c *Console) place(who visitor, o *consoleapi.Order, dir string) error {
 // maxName is how long the name of an upload may be, in bytes. A file system takes 255.
 const maxName = 200
 
-// harmless returns the name of a file that somebody has sent as one for a folder here: he recognizes it, but it leads
+// harmless returns the name of a file that somebody has sent as one for a folder here: they recognize it, but it leads
 // nowhere else, and is neither a flag nor a list.
 func harmless(name string) string {
 	name = strings.Map(func(r rune) rune {

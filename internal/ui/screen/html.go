@@ -5,119 +5,61 @@ import (
 	"embed"
 	"fmt"
 	"html"
-	"io"
-	"net/url"
 	"slices"
 	"strings"
 
 	"sluice/internal/phrase"
 )
 
-// MarkupEnv is the variable that makes a page print itself as a part of an HTML document: a console shows it to
-// people with a browser. So each view is laid out once, for all who look.
-//
-// Its value is a secret that stands before and after the page. Whatever else a verb prints may have been written by a
-// hostile box, and is no part of a document.
-const MarkupEnv = "CONSOLE_MARKUP"
-
 // Assets has what pages need beside them: style.css, icon.svg, and live.js, which shows what is new.
 //
 //go:embed assets
 var Assets embed.FS
 
-// A block is a part of a page, before it is broken into lines.
-type block struct {
-	Tone  Tone
-	Name  string // of an item, or text
-	Text  string
-	Table *Table
-	Link  string
-	Do    []Do
-}
-
-// Names of blocks that are no items.
-const (
-	asItIs  = " text" // it keeps its lines
-	heading = " heading"
-)
-
 // classes are the tones' names in the style sheet.
 var classes = map[Tone]string{Faint: "faint", Good: "good", Busy: "busy", Bad: "bad"}
 
-// A Do is a command that a browser offers as a button.
-type Do struct {
-	Text string
-	Args []string // of the command
-	Edit bool     // somebody types the rest of the last argument
-	Now  string   // what stands there now
-}
-
-// A Chart shows how many of some things there were, one upon the other, over time.
-type Chart struct{ Layers []Layer }
-
-// A Layer is one kind of them. All have the same moments.
-type Layer struct {
-	Text, Link string
-	Past       []int
-}
-
-// Ask returns the link to what a verb shows.
-func Ask(verb string, operands ...string) string {
-	if len(operands) == 0 {
-		return verb
-	}
-	return verb + "?of=" + url.QueryEscape(strings.Join(operands, " "))
-}
-
-// Heading adds a title for what follows. A terminal has none: what stands there is short.
-func (p *Page) Heading(text string) { p.Headline(Plain, text) }
-
-// Headline is a heading that says by its tone how things are.
-func (p *Page) Headline(tone Tone, text string) {
-	p.blocks = append(p.blocks, block{Tone: tone, Name: heading, Text: text})
-}
-
-// Lead adds a text that leads somewhere. A terminal has no use for it.
-func (p *Page) Lead(to, text string) { p.blocks = append(p.blocks, block{Link: to, Text: text}) }
-
-// Do offers commands, where there are buttons.
-func (p *Page) Do(all ...Do) {
-	if len(all) > 0 {
-		p.blocks = append(p.blocks, block{Do: all})
-	}
-}
-
-// link returns a text that leads somewhere, if there is a console.
-func (p *Page) link(to, text string) string {
-	if to == "" || p.Alone {
-		return safe(text)
-	}
-	return fmt.Sprintf("<a href=\"%s\">%s</a>", safe(to), safe(text))
-}
+// A linker returns the HTML of a text that may lead somewhere.
+type linker func(to, text string) string
 
 func safe(s string) string { return html.EscapeString(phrase.Plain(s)) }
 
-// HTML writes the page as a part of an HTML document. It uses no template: package html/template makes each program
-// that links it larger by more than a megabyte, and this one goes to all boxes.
-func (p *Page) HTML(w io.Writer) error {
+// HTML returns the document as a part of a console's page.
+func (d Document) HTML() string {
+	return d.html(func(to, text string) string {
+		if to == "" {
+			return safe(text)
+		}
+		return fmt.Sprintf("<a href=\"%s\">%s</a>", safe(to), safe(text))
+	})
+}
+
+// StaticHTML is HTML without links, for a page that no console answers.
+func (d Document) StaticHTML() string {
+	return d.html(func(_, text string) string { return safe(text) })
+}
+
+// html uses no template: package html/template makes each program that links it larger by more than a megabyte, and
+// the command goes to all boxes.
+func (d Document) html(link linker) string {
 	var out strings.Builder
 	level := 2 // of headings: the first is that of the page
-	for _, b := range p.blocks {
+	for _, b := range d {
 		switch {
-		case b.Table != nil:
-			b.Table.html(&out, p.link)
-		case b.Do != nil:
+		case b.Kind == tableBlock && b.Table != nil:
+			b.Table.html(&out, link)
+		case b.Kind == buttonsBlock:
 			out.WriteString("<div class=\"do\">") // a paragraph would end before a form
 			buttons(&out, b.Do)
 			out.WriteString("</div>\n")
-		case b.Link != "":
-			fmt.Fprintf(&out, "<p>%s</p>\n", p.link(b.Link, b.Text))
-		case b.Name == asItIs:
+		case b.Kind == linkBlock:
+			fmt.Fprintf(&out, "<p>%s</p>\n", link(b.Link, b.Text))
+		case b.Kind == verbatimBlock:
 			fmt.Fprintf(&out, "<pre>%s</pre>\n", html.EscapeString(b.Text))
-		case b.Name == heading:
+		case b.Kind == headingBlock, b.Kind == summaryBlock:
 			fmt.Fprintf(&out, "<h%d class=\"%s\">%s</h%[1]d>\n", level, classes[b.Tone], safe(b.Text))
 			level = 3
-		case b.Name != "":
+		case b.Kind == itemBlock:
 			fmt.Fprintf(&out, "<p class=\"item\"><b>%s</b> %s</p>\n", safe(b.Name), safe(b.Text))
 		case b.Tone == Strong:
 			fmt.Fprintf(&out, "<h%d>%s</h%[1]d>\n", level, safe(b.Text))
@@ -126,12 +68,11 @@ func (p *Page) HTML(w io.Writer) error {
 			fmt.Fprintf(&out, "<p class=\"%s\">%s</p>\n", classes[b.Tone], safe(b.Text))
 		}
 	}
-	_, err := io.WriteString(w, out.String())
-	return err
+	return out.String()
 }
 
 // html writes a table. Each row is a body of its own, with its notes.
-func (t *Table) html(out *strings.Builder, link func(to, text string) string) {
+func (t *Table) html(out *strings.Builder, link linker) {
 	used, charts, does := make([]bool, len(t.Columns)), false, false
 	for _, r := range t.Rows {
 		for i, cell := range r.Cells {
@@ -216,7 +157,7 @@ func buttons(out *strings.Builder, all []Do) {
 const maxLayers = 4
 
 // html says what the layers are now, and draws them, the first at the bottom.
-func (c *Chart) html(out *strings.Builder, link func(to, text string) string) {
+func (c *Chart) html(out *strings.Builder, link linker) {
 	if c == nil || len(c.Layers) == 0 {
 		return
 	}

@@ -24,8 +24,7 @@ type Window struct {
 	Width, Height int  // in cells; 0: no limit
 	Colour        bool // never the only sign: what has a colour says the same in words
 	Moves         bool // the cursor can go back, to draw a view again in its place
-	Markup        bool // it is a browser's (MarkupEnv)
-	Alone         bool // and no console answers it, so nothing leads elsewhere
+	Browser       bool // it shows the Document of a page, and not its lines
 }
 
 // usual is the width of a terminal that does not know its own, such as a serial line.
@@ -33,9 +32,6 @@ const usual = 80
 
 // Of returns the window of a file: without any limit, unless it is a terminal.
 func Of(f *os.File) Window {
-	if os.Getenv(MarkupEnv) != "" {
-		return Window{Markup: true}
-	}
 	if !term.IsTerminal(int(f.Fd())) {
 		return Window{}
 	}
@@ -70,9 +66,9 @@ type span struct {
 // A Page is what a window shows.
 type Page struct {
 	Window
-	blocks []block
-	lines  [][]span
-	table  int // the line after the last table
+	Document Document
+	lines    [][]span
+	table    int // the line after the last table
 }
 
 // On returns an empty page for a file.
@@ -83,7 +79,7 @@ func On(f *os.File) *Page { return &Page{Window: Of(f)} }
 func (p *Page) Line(tone Tone, format string, args ...any) {
 	var text strings.Builder
 	program.Fprintf(&text, format, args...)
-	p.blocks = append(p.blocks, block{Tone: tone, Text: text.String()})
+	p.add(Block{Kind: lineBlock, Tone: tone, Text: text.String()})
 	for line := range strings.SplitSeq(text.String(), "\n") {
 		words := strings.TrimLeft(line, " ")
 		p.fold(tone, line[:len(line)-len(words)], words, 0)
@@ -94,7 +90,7 @@ func (p *Page) Line(tone Tone, format string, args ...any) {
 func (p *Page) Item(name, format string, args ...any) {
 	var text strings.Builder
 	program.Fprintf(&text, format, args...)
-	p.blocks = append(p.blocks, block{Name: name, Text: text.String()})
+	p.add(Block{Kind: itemBlock, Name: name, Text: text.String()})
 	p.fold(Plain, fmt.Sprintf("%s%-*s", indent, itemWidth, name), text.String(), 0)
 }
 
@@ -105,7 +101,7 @@ func (p *Page) Text(text string) {
 		line = phrase.Plain(line)
 		lines, p.lines = append(lines, line), append(p.lines, []span{{Plain, line}})
 	}
-	p.blocks = append(p.blocks, block{Name: asItIs, Text: strings.Join(lines, "\n")})
+	p.add(Block{Kind: verbatimBlock, Text: strings.Join(lines, "\n")})
 }
 
 // itemWidth is the room for the name of an item.
@@ -188,15 +184,6 @@ func shorten(s string, cells int) string {
 
 // Print writes the page.
 func (p *Page) Print(w io.Writer) error {
-	if p.Markup {
-		var out strings.Builder
-		if err := p.HTML(&out); err != nil {
-			return err
-		}
-		secret := os.Getenv(MarkupEnv)
-		_, err := io.WriteString(w, secret+out.String()+secret)
-		return err
-	}
 	var out strings.Builder
 	for _, line := range p.lines {
 		p.render(&out, line)

@@ -43,7 +43,7 @@ const (
 
 // Table adds a table.
 func (p *Page) Table(t Table) {
-	p.blocks = append(p.blocks, block{Table: &t})
+	p.add(Block{Kind: tableBlock, Table: &t})
 	head := Row{Tone: Faint}
 	rows := []Row{head}
 	for _, c := range t.Columns {

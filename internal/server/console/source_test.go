@@ -21,7 +21,7 @@ func TestOutputIsNotLostToALateReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got strings.Builder
-	if (source{File: r}).copyTo(&got); got.String() != "last words" {
+	if (&source{file: r, to: &got}).copy(); got.String() != "last words" {
 		t.Errorf("it has read %q", got.String())
 	}
 }
