@@ -124,7 +124,8 @@ func (f *initFlags) showLosses(plan *verb.RestorePlan) {
 	}
 	if len(plan.LostTrust) > 0 {
 		f.say("\nThis machine has no copy of the earlier trust documents %v. A box that has yet to get one of\n"+
-			"them can't follow: run this on a machine that joined earlier, too, or enroll that box again.\n",
+			"them can't follow: run this on a machine that joined earlier, too. Otherwise that box must leave,\n"+
+			"and be enrolled with a new deployment file.\n",
 			plan.LostTrust)
 	}
 	if plan.LostTokens {

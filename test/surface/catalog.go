@@ -72,6 +72,7 @@ var outputs = map[string]string{
 	"why -json":           ".row .code", // an array of these
 	"console order":       ".args .terminal",
 	"console answer":      ".id .status",
+	"console event":       ".kind .answer .page",
 	"console answer me":   ".label .role !.schema",
 }
 
