@@ -57,6 +57,7 @@ type row struct {
 	State     string      `json:"state"`
 	Reason    reason.Text `json:"reason"`
 	Late      bool        `json:"late"`
+	New       bool        `json:"new"`
 }
 
 // alarms reports whether a row asks for a person.
@@ -109,7 +110,7 @@ func (v verdict) fits(r row) bool {
 		}
 	}
 	versions := r.Component == setups.name || r.Component == pipeline || r.Running == v.running && r.Target == v.target
-	return versions && slices.Contains(v.states, r.State) && r.alarms() == v.needsPerson
+	return versions && !r.New && slices.Contains(v.states, r.State) && r.alarms() == v.needsPerson
 }
 
 func (e expectation) needsPerson(label string) bool {
@@ -154,21 +155,28 @@ func (p *player) checkWhy(want expectation) {
 	p.fail("why is wrong", append(wrong, wrongVerdicts(rows, want.verdicts)...))
 }
 
-func (w *world) wrongHistory(want map[string][]entry) (wrong []string) {
-	type line struct {
-		Component string `json:"component"`
-		Action    string `json:"action"`
-		To        string `json:"to"`
-		Took      int    `json:"took"`
-		Failed    int    `json:"failed"`
-		Why       string `json:"why"`
-	}
-	got := map[string][]line{}
+type historyLine struct {
+	Component string `json:"component"`
+	Action    string `json:"action"`
+	To        string `json:"to"`
+	Took      int    `json:"took"`
+	Failed    int    `json:"failed"`
+	Why       string `json:"why"`
+}
+
+// history returns the changes of each component, the newest last.
+func (w *world) history() map[string][]historyLine {
+	changes := map[string][]historyLine{}
 	for _, l := range report[struct {
-		History []line `json:"history"`
+		History []historyLine `json:"history"`
 	}](w, "history").History {
-		got[l.Component] = append(got[l.Component], l)
+		changes[l.Component] = append(changes[l.Component], l)
 	}
+	return changes
+}
+
+func (w *world) wrongHistory(want map[string][]entry) (wrong []string) {
+	got := w.history()
 	for name, entries := range want {
 		if len(got[name]) != len(entries) {
 			wrong = append(wrong, fmt.Sprintf("the history of %s is %+v, want %+v", name, got[name], entries))

@@ -1,9 +1,10 @@
 // Package life tests Sluice's features together. It lives a fleet's life at random, on two boxes with a real systemd
-// and one store: promotes, rollbacks, values, secrets, holds, windows, and services that die or hang.
+// and one store: promotes, rollbacks, values, secrets, holds, windows, services that die or hang, changes of keys, and
+// boxes that are forgotten. Two operators take turns, and sometimes promote at the same moment.
 //
 // rapid draws the whole script from a model of the fleet first. Each step of it is then played with the real command.
 // The model is compared with what the boxes run, as systemd and the services tell it, and then with all that Sluice
-// says: the plan, the exit status of -wait, status, why, history and the events.
+// says: the plan, the exit status of -wait, status, why, history and the events. One `status -watch` runs throughout.
 //
 // `make test` plays a short script. With EXHAUSTIVE=1 it is a long one. As root, after `make pipeline`:
 //

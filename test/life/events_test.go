@@ -23,7 +23,7 @@ func (e event) isAbout(at place) bool {
 
 // events has the notifier look once. It remembers what it has told in a folder.
 func (w *world) events(memory string) []event {
-	file := filepath.Join(w.home, "events.json")
+	file := filepath.Join(w.folder, "events.json")
 	w.check(os.WriteFile(file, nil, 0o600))
 	c := w.command(filepath.Join(w.bin, "sluice"), "status", "-exec", "cat >>"+file)
 	c.Env = append(c.Env, "XDG_CACHE_HOME="+memory)
@@ -144,7 +144,7 @@ func (l *listener) hear(e event, news []trouble, want expectation) bool {
 }
 
 func (p *player) checkEvents(want expectation) {
-	heard := p.events(p.listener.memory)
+	heard := p.as(founder).events(p.listener.memory)
 	for _, e := range heard {
 		p.Logf("    %s: %s", e.Event, e.Text)
 	}

@@ -11,6 +11,7 @@ type expectation struct {
 	verdicts map[place]verdict
 	history  map[string][]entry // by component
 	troubles map[trouble]bool
+	readers  map[person]bool // whether each operator can read the secret; empty if there is none
 }
 
 // A verdict is what status must say of a component on a box.
@@ -65,7 +66,12 @@ func (t trouble) on(label string) trouble {
 
 func (m *model) expect() expectation {
 	e := expectation{effects: m.effects, facts: facts{}, verdicts: map[place]verdict{}, history: map[string][]entry{},
-		troubles: map[trouble]bool{}}
+		troubles: map[trouble]bool{}, readers: map[person]bool{}}
+	if m.lines().secret() != "" {
+		for _, operator := range operators {
+			e.readers[operator] = m.readsSecret(operator)
+		}
+	}
 	for _, b := range m.boxes {
 		e.verdicts[place{b.label, setups.name}] = m.verdictOfSetup(b)
 		for _, c := range components {

@@ -37,6 +37,7 @@ func TestLife(t *testing.T) {
 	seed := number(t, "RAPID_SEED", 1+rand.IntN(1e9))
 	script := scripts(number(t, "LIFE_STEPS", sample.Size(shortScript, longScript))).Example(seed)
 	p := &player{world: newWorld(t), listener: newListener(t.TempDir())}
+	p.watch = p.as(colleague).startWatch()
 	var played []string
 	defer func() {
 		if t.Failed() {
@@ -51,6 +52,7 @@ func TestLife(t *testing.T) {
 		p.play(s)
 		t.Logf("%s (%s)", played[i], time.Since(began).Round(100*time.Millisecond))
 	}
+	p.checkWatch(script[len(script)-1].want)
 }
 
 // A player plays steps in the world, and checks each.
@@ -58,11 +60,23 @@ type player struct {
 	*world
 	reality  reality // after the last step
 	listener *listener
+	watch    *watch
 }
 
 func (p *player) play(s *step) {
+	p.world = p.as(s.operator)
 	for _, r := range s.rejects {
 		p.reject(r)
+	}
+	if s.keyChange != nil {
+		p.as(founder).changeKeys(*s.keyChange)
+		p.watch.doubt()
+	}
+	if s.forgotten != "" {
+		p.forget(s)
+	}
+	if s.beside != nil && s.beside.release != nil {
+		p.pack(s.beside.release)
 	}
 	if s.release != nil {
 		p.pack(s.release)
@@ -88,6 +102,9 @@ func (p *player) play(s *step) {
 	p.checkCheck(s.want)
 	p.checkWhy(s.want)
 	p.checkEvents(s.want)
+	p.checkReaders(s.want)
+	p.fail("the other operator is told otherwise", wrongVerdicts(p.as(s.operator.other()).status(), s.want.verdicts))
+	p.check(p.watch.last().err)
 	p.reality = now
 }
 
@@ -100,7 +117,18 @@ func (p *player) operate(s *step) {
 	if s.wait == lasts {
 		timeout = patience
 	}
-	a := p.sluice(s.input, slices.Concat(s.command, []string{"-yes", "-wait", "-timeout", timeout.String()})...)
+	follow := []string{"-wait", "-timeout", timeout.String()}
+	if s.beside == nil {
+		p.checkEnding(s, p.sluice(s.input, slices.Concat(s.command, follow, []string{"-yes"})...))
+		return
+	}
+	for _, a := range p.race(s, follow) {
+		p.checkEnding(s, a)
+	}
+}
+
+// checkEnding checks how a command has ended that has promoted something, and has followed the boxes.
+func (p *player) checkEnding(s *step, a answer) {
 	wanted := map[wait][]int{succeeds: {0}, fails: {1}, halts: {1}, lasts: {1, 69}}[s.wait]
 	if !slices.Contains(wanted, a.status) {
 		p.Fatalf("want one of the exit statuses %v, but %s", wanted, a)

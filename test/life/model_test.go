@@ -43,6 +43,7 @@ type release struct {
 	lines     lines
 	ran       bool // on any box
 	promoted  int  // how many changes its channel had before it
+	sealedFor int  // of a setup: the newest of the founder's keys that can read its secret
 }
 
 // lines are those of a setup.
@@ -65,6 +66,9 @@ const (
 
 func greetingKey(c *component) string { return c.name + ".GREETING" }
 func secretKey(c *component) string   { return c.name + ".PASSWORD" }
+
+// secret returns the only secret that a setup can have, or "".
+func (l lines) secret() string { return l.get("", secretKey(mail)) }
 
 type values struct{ greeting, secret mark }
 
@@ -171,6 +175,8 @@ type machine struct {
 	rejected  map[mark]bool
 	dropIns   map[string]mark // by unit; they are the owner's, and outlive components
 	installed map[*component]*installation
+	// acceptedAfter has the changes that were current when it was accepted again. Its failure halts none of them.
+	acceptedAfter []*change
 }
 
 func (b *machine) follows(c *component) bool { return b.setup.release.lines.get(b.label, c.name) != "" }
@@ -203,6 +209,10 @@ type model struct {
 	boxes    []*machine
 	marks    int
 	effects  *effects // of the step that is being drawn
+	operator person   // who takes that step
+
+	founderKey int // how often it was changed
+	forgotten  int // how many changes the setup had when a box was last forgotten
 }
 
 // newModel returns a fleet whose boxes are about to enroll. Each component has a release, and boxes follow web.
@@ -240,7 +250,11 @@ func (m *model) set(edits lines, urgent bool) {
 	next := maps.Clone(m.lines())
 	maps.Copy(next, edits)
 	maps.DeleteFunc(next, func(_ line, value string) bool { return value == "" })
-	m.channels[setups].promote(&release{component: setups, lines: next}, urgent)
+	r := &release{component: setups, lines: next, sealedFor: m.founderKey}
+	if last := m.channels[setups].current().release; next.secret() == last.lines.secret() && !m.readsSecret(m.operator) {
+		r.sealedFor = last.sealedFor
+	}
+	m.channels[setups].promote(r, urgent)
 }
 
 // next returns a copy of the current release of a component, under a new version.

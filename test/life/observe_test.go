@@ -1,6 +1,7 @@
 package life
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -136,5 +137,6 @@ func (w *world) inspect(b *box.Box, c *component, unit map[string]string, reload
 	if err != nil {
 		return err.Error(), reloads
 	}
+	r.Greeting = cmp.Or(w.winners[r.Greeting], r.Greeting)
 	return r.fact(), r.Reloads
 }

@@ -11,6 +11,11 @@ import (
 
 var kinds = []kind{
 	{name: "promote", draw: promote},
+	{name: "change keys", draw: changeKeys},
+	{name: "promote side by side", draw: promoteSideBySide},
+	{name: "forget", draw: forget},
+	{name: "encrypt again", draw: encryptAgain, rare: true},
+	{name: "contest", draw: contest},
 	{name: "promote a configuration", draw: promoteConfig},
 	{name: "promote a bad release", draw: promoteBad},
 	{name: "promote past a window", draw: promoteNow},
@@ -222,6 +227,7 @@ func guardAgain(t *rapid.T, m *model) *step {
 	at, ok := m.somewhere(t, func(b *machine, c *component) bool {
 		f := b.installed[c].failure
 		return f != nil && !f.change.rollback && m.mayRollBack(c) && m.mayPromote(c) &&
+			!slices.Contains(b.acceptedAfter, f.change) &&
 			!slices.ContainsFunc(m.boxes, func(b *machine) bool { return b.holds(c) })
 	})
 	if !ok {
@@ -261,6 +267,9 @@ func rollBack(t *rapid.T, m *model) *step {
 func rollBackSetup(_ *rapid.T, m *model) *step {
 	if !m.maySet() || !m.mayRollBack(setups) {
 		return nil
+	}
+	if goal := m.channels[setups].goal(); goal.lines.secret() != "" && goal.promoted < m.forgotten {
+		return nil // a box can't read it with its new keys, and may or may not have kept it
 	}
 	m.rollBack(setups, false)
 	return &step{command: []string{"rollback", setups.name}}

@@ -27,7 +27,10 @@ func (p *player) plan(s *step) (effects []plannedEffect) {
 	if !s.plans() {
 		return nil
 	}
-	a := p.sluice(s.input, slices.Concat(s.command, []string{"-plan", "-json"})...)
+	if s.beside != nil {
+		effects = p.plan(s.beside)
+	}
+	a := p.as(s.operator).sluice(s.input, slices.Concat(s.command, []string{"-plan", "-json"})...)
 	if a.status != 0 {
 		p.Fatal(a)
 	}

@@ -11,9 +11,15 @@ import (
 
 // A step is one thing that happens to the fleet, and what must be so afterwards.
 type step struct {
-	kind    string
-	rejects []rejection // first, boxes are made to reject these, or to accept them again
-	release *release    // is packed, for the command
+	kind     string
+	operator person      // gives the command, and looks at the fleet afterwards
+	rejects  []rejection // first, boxes are made to reject these, or to accept them again
+	release  *release    // is packed, for the command
+
+	keyChange *keyChange
+	forgotten string // a box that is forgotten, enrolled and accepted again, before the command
+	beside    *step  // the command that the other operator gives at the same moment
+	contested mark   // the greeting of whichever of the two is faster; "" if both can succeed
 
 	// Either the operator gives a command, or the owner of a box runs a script there.
 	command []string
@@ -51,8 +57,18 @@ func (s *step) String() string {
 	if s.reboots {
 		parts = append(parts, s.box)
 	}
+	if s.keyChange != nil {
+		parts = append(parts, fmt.Sprintf("%+v", *s.keyChange))
+	}
+	if s.forgotten != "" {
+		parts = append(parts, s.forgotten)
+	}
 	if s.command != nil {
-		parts = append(parts, strings.TrimSpace("sluice "+strings.Join(s.command, " ")+" "+s.input))
+		parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s$ sluice %s %s", s.operator, strings.Join(s.command, " "),
+			s.input)))
+	}
+	if s.beside != nil {
+		parts = append(parts, s.beside.String())
 	}
 	return s.kind + ": " + strings.Join(parts, "; ")
 }
@@ -74,7 +90,7 @@ func scripts(length int) *rapid.Generator[[]*step] {
 	return rapid.Custom(func(t *rapid.T) []*step {
 		m := newModel()
 		m.settle()
-		script := []*step{{kind: "enroll", want: m.expect()}}
+		script := []*step{{kind: "enroll", operator: founder, want: m.expect()}}
 		deck := slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.rare })
 		for len(script) < length {
 			s := m.deal(t, deck)
@@ -91,11 +107,13 @@ func scripts(length int) *rapid.Generator[[]*step] {
 
 // deal draws a step of one of the kinds, or returns nil if none is possible.
 func (m *model) deal(t *rapid.T, deck []kind) *step {
+	m.operator = rapid.SampledFrom(operators).Draw(t, "operator")
 	for _, k := range rapid.Permutation(deck).Draw(t, "kinds") {
 		m.effects = newEffects()
 		if s := k.draw(t, m); s != nil {
 			m.settle()
 			s.kind = k.name
+			s.operator = m.operator
 			s.want = m.expect()
 			if s.command != nil && s.wait == noWait {
 				s.wait = m.wait()
@@ -125,6 +143,20 @@ func TestLongScriptsHaveEveryKind(t *testing.T) {
 	for _, k := range kinds {
 		if !drawn[k.name] {
 			t.Errorf("no step of kind %q in %d", k.name, longScript)
+		}
+	}
+}
+
+// `make test` plays only this script, and each new kind deals its cards anew. If this fails, reorder kinds.
+func TestTheShortScriptGoesOnWithANewKey(t *testing.T) {
+	script := scripts(shortScript).Example(1)
+	changed := slices.IndexFunc(script, func(s *step) bool { return s.keyChange != nil })
+	if changed < 0 {
+		t.Fatal("no key is changed")
+	}
+	for _, operator := range operators {
+		if !slices.ContainsFunc(script[changed:], func(s *step) bool { return s.command != nil && s.operator == operator }) {
+			t.Errorf("the %s gives no command after the change of keys", operator)
 		}
 	}
 }

@@ -20,13 +20,28 @@ import (
 //go:embed testdata/server.py
 var serverProgram string
 
-// A world is the real fleet: its boxes, and an operator on this machine.
+// A world is the real fleet, as one of its operators has it before them. They both work on this machine.
 type world struct {
 	*testing.T
 	bin      string // the folder of the programs
-	home     string // the operator's
+	folder   string // in which commands run. It has the bundles, and a home for each operator
+	operator person
 	boxes    map[string]*box.Box
 	rejected map[string]map[mark]bool // by label
+	winners  map[mark]mark            // of each greeting that has won a contest, what the model calls it
+}
+
+// as returns the same world, in which another operator gives the commands.
+func (w world) as(operator person) *world {
+	w.operator = operator
+	return &w
+}
+
+func (w *world) home() string { return filepath.Join(w.folder, string(w.operator)) }
+
+// keyFile returns the path of a key that lies where `sluice init` and `sluice join` put theirs.
+func (w *world) keyFile(name string) string {
+	return filepath.Join(w.home(), ".config/sluice/default", name)
 }
 
 // newWorld makes the fleet that newModel describes.
@@ -37,8 +52,11 @@ func newWorld(t *testing.T) *world {
 	if os.Getenv("BIN") == "" {
 		t.Skip("BIN does not name the folder of the programs: `make test` does")
 	}
-	w := &world{T: t, bin: os.Getenv("BIN"), home: t.TempDir(), boxes: map[string]*box.Box{},
-		rejected: map[string]map[mark]bool{}}
+	w := &world{T: t, bin: os.Getenv("BIN"), folder: t.TempDir(), operator: founder, boxes: map[string]*box.Box{},
+		rejected: map[string]map[mark]bool{}, winners: map[mark]mark{}}
+	for _, operator := range operators {
+		w.check(os.Mkdir(w.as(operator).home(), 0o700))
+	}
 
 	// fetch sees no folder below /tmp or /var/tmp.
 	store, err := os.MkdirTemp("/run", "sluice-life-")
@@ -58,6 +76,7 @@ func newWorld(t *testing.T) *world {
 			w.must("update", "-file", first.file(), "-spread", "0s", "-yes")
 		}
 	}
+	w.admitColleague()
 	for _, label := range labels {
 		w.enroll(label, store)
 	}
@@ -88,7 +107,7 @@ func (w *world) enroll(label, store string) {
 		}
 	})
 	w.check(b.Copy(filepath.Join(w.bin, "sluice"), "/srv/sluice"))
-	w.check(b.Copy(filepath.Join(w.home, "deployment.json"), "/srv/deployment.json"))
+	w.check(b.Copy(filepath.Join(w.folder, "deployment.json"), "/srv/deployment.json"))
 	w.shell(label, "/srv/sluice enroll /srv/deployment.json -label "+label+
 		" && echo SLUICE_POLL=500ms >>/etc/sluice/box.conf && systemctl restart sluice-fetch")
 }
@@ -112,8 +131,8 @@ func (w *world) shell(label, script string) {
 // command returns a command of the operator.
 func (w *world) command(program string, args ...string) *exec.Cmd {
 	c := exec.CommandContext(w.Context(), program, args...)
-	c.Dir = w.home
-	c.Env = []string{"HOME=" + w.home, "PATH=" + os.Getenv("PATH")}
+	c.Dir = w.folder
+	c.Env = []string{"HOME=" + w.home(), "PATH=" + os.Getenv("PATH")}
 	return c
 }
 
@@ -128,7 +147,7 @@ func (a answer) String() string {
 	return fmt.Sprintf("sluice %s exits with %d:\n%s%s", strings.Join(a.args, " "), a.status, a.stdout, a.stderr)
 }
 
-// sluice runs the operator's command. Whatever it is asked, it must not print a secret.
+// sluice runs the operator's command.
 func (w *world) sluice(input string, args ...string) answer {
 	w.Helper()
 	var stdout, stderr bytes.Buffer
@@ -140,7 +159,12 @@ func (w *world) sluice(input string, args ...string) answer {
 	if err := c.Run(); !errors.As(err, &exit) {
 		w.check(err)
 	}
-	a := answer{args, c.ProcessState.ExitCode(), stdout.String(), stderr.String()}
+	return w.withoutSecret(answer{args, c.ProcessState.ExitCode(), stdout.String(), stderr.String()})
+}
+
+// withoutSecret ends the test if a command has printed a secret, whatever it was asked.
+func (w *world) withoutSecret(a answer) answer {
+	w.Helper()
 	if strings.Contains(a.stdout+a.stderr, secretPrefix) {
 		w.Fatalf("a secret is printed: %s", a)
 	}
@@ -176,7 +200,7 @@ func (r *release) file() string { return r.component.name + "-" + r.version + ".
 
 // pack makes the bundle of a release.
 func (w *world) pack(r *release) {
-	tree := filepath.Join(w.home, r.component.name+"-"+r.version)
+	tree := filepath.Join(w.folder, r.component.name+"-"+r.version)
 	for name, text := range r.files() {
 		w.check(os.MkdirAll(filepath.Dir(filepath.Join(tree, name)), 0o755))
 		w.check(os.WriteFile(filepath.Join(tree, name), []byte(text), 0o644))
