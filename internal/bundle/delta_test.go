@@ -17,6 +17,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/durable"
+	"sluice/test/golden"
 )
 
 // built unpacks a bundle of these files, and returns its folder and what a pointer says of it. Names that end in * are
@@ -164,23 +165,26 @@ func TestDeltaOfRenamedFiles(t *testing.T) {
 
 // What has happened to the old build is not blamed on the release, and nothing waits for it.
 func TestDeltaFromADamagedBuild(t *testing.T) {
-	for want, damage := range map[string]func(string) error{
-		"is no regular file": func(path string) error { return errors.Join(os.Remove(path), unix.Mkfifo(path, 0o644)) },
-		"has changed":        func(path string) error { return os.WriteFile(path, []byte("edit"), 0) },
+	for name, damage := range map[string]func(string) error{
+		"a pipe":      func(path string) error { return errors.Join(os.Remove(path), unix.Mkfifo(path, 0o644)) },
+		"other bytes": func(path string) error { return os.WriteFile(path, []byte("edit"), 0) },
 	} {
-		for _, more := range []string{"", "more"} {
-			text := strings.Repeat("the same ", 100)
-			old, _ := built(t, "1", map[string]string{"a": text})
-			next, info := built(t, "2", map[string]string{"a": text + more})
-			var delta bytes.Buffer
-			if err := errors.Join(MakeDelta(t.Context(), &delta, old, next), damage(filepath.Join(old, "a"))); err != nil {
-				t.Fatal(err)
-			}
-			_, err := Patch(&durable.Disk{Scratch: true}, bytes.NewReader(delta.Bytes()), int64(delta.Len()), old, t.TempDir(),
-				contract.Artifact{ManifestSHA256: info.ManifestSHA256}, "hello", "2")
-			if err == nil || errors.Is(err, ErrBad) || !strings.Contains(err.Error(), want) {
-				t.Errorf("a file that %s: %v", want, err)
-			}
+		for change, more := range map[string]string{"kept": "", "patched": "more"} {
+			t.Run(name+", "+change, func(t *testing.T) {
+				text := strings.Repeat("the same ", 100)
+				old, _ := built(t, "1", map[string]string{"a": text})
+				next, info := built(t, "2", map[string]string{"a": text + more})
+				var delta bytes.Buffer
+				if err := errors.Join(MakeDelta(t.Context(), &delta, old, next), damage(filepath.Join(old, "a"))); err != nil {
+					t.Fatal(err)
+				}
+				_, err := Patch(&durable.Disk{Scratch: true}, bytes.NewReader(delta.Bytes()), int64(delta.Len()), old, t.TempDir(),
+					contract.Artifact{ManifestSHA256: info.ManifestSHA256}, "hello", "2")
+				if errors.Is(err, ErrBad) {
+					t.Errorf("the delta is blamed: %v", err)
+				}
+				golden.Wording(t, err)
+			})
 		}
 	}
 }

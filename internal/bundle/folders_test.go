@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
 
 	"sluice/internal/contract"
+	"sluice/test/golden"
 )
 
 // dnsFolder writes the folder of a name server whose entry in units.restart has these lists.
@@ -38,17 +38,14 @@ func TestFolders(t *testing.T) {
 		"also that of a file": {`"inputs": ["etc/zones/a"], "reload": ["etc/zones"]`, "[etc/zones/a] [etc/zones/old/b]"},
 		"links in a circle": {`"reload": ["etc/on"]`, "[] [etc/on/a etc/on/old/b etc/on/up/dns.conf etc/on/up/on/a " +
 			"etc/on/up/zones-extra etc/on/up/zones/a etc/on/up/zones/old/b]"},
-		"a pattern":  {`"reload": ["etc/dns.conf", "etc/zones/*"]`, `reload[1]: "etc/zones/*" is a pattern: name the folder`},
-		"misspelt":   {`"inputs": ["etc/zones", "etc/zone"]`, `inputs[1]: "etc/zone" is not a file or a folder`},
-		"outside":    {`"inputs": ["../dns"]`, `inputs[0]: path "../dns" must be relative and clean`},
-		"unit files": {`"reload": ["units"]`, `"units/dns.service" is a unit file`},
+		"a pattern":  {`"reload": ["etc/dns.conf", "etc/zones/*"]`, ""},
+		"misspelt":   {`"inputs": ["etc/zones", "etc/zone"]`, ""},
+		"outside":    {`"inputs": ["../dns"]`, ""},
+		"unit files": {`"reload": ["units"]`, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, err := Read(dnsFolder(t, c.lists))
-			if err != nil {
-				if !strings.Contains(err.Error(), c.want) {
-					t.Errorf("%v, want %s", err, c.want)
-				}
+			if golden.Refusal(t, err, c.want == ""); err != nil {
 				return
 			}
 			if got := fmt.Sprint(m.Units.Restart[0].Inputs, m.Units.Restart[0].Reload); got != c.want {
@@ -63,17 +60,10 @@ func TestFolders(t *testing.T) {
 }
 
 func TestUnlistedFilesAreNamed(t *testing.T) {
-	const advice = "No service restarts or reloads if these change: etc/zones-extra, lib/k."
 	some := dnsFolder(t, `"inputs": ["etc/dns.conf"], "reload": ["etc/zones"]`)
 	all := dnsFolder(t, `"inputs": ["lib"], "reload": ["etc"]`)
-	if got := told(t, some); !strings.Contains(got,
-		advice) {
-		t.Error(got)
-	}
-	if got := told(t, all); strings.Contains(got,
-		"No service restarts") {
-		t.Error(got)
-	}
+	golden.Wording(t, told(t, some), string(contract.Here()), "PLATFORM")
+	golden.Wording(t, told(t, all), string(contract.Here()), "PLATFORM")
 }
 
 func TestUnitFiles(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"sluice/internal/contract"
+	"sluice/test/golden"
 )
 
 const mac contract.Platform = "darwin-arm64"
@@ -52,42 +53,31 @@ func (files folderFiles) write(t *testing.T) string {
 }
 
 func TestPlatformOfAFolder(t *testing.T) {
-	const (
-		script   = "#!/bin/sh\nexit 1\n" // whoever runs it refuses the bundle
-		notLinux = "This machine does not run Linux"
-		rebuild  = `"bin/hello" is built for macOS`
-	)
+	const script = "#!/bin/sh\nexit 1\n" // whoever runs it refuses the bundle
 	for name, row := range map[string]struct {
-		host, named   contract.Platform
-		files         folderFiles
-		want          contract.Platform
-		note, refusal string
+		host, named contract.Platform
+		files       folderFiles
+		want        contract.Platform // "" if it is refused
 	}{
-		"program": {host: mac, files: folderFiles{"bin/hello": forARM}, want: "linux-arm", note: notLinux},
-		"script":  {host: mac, files: folderFiles{"bin/hello": script}, want: contract.Any, note: notLinux},
+		"program": {host: mac, files: folderFiles{"bin/hello": forARM}, want: "linux-arm"},
+		"script":  {host: mac, files: folderFiles{"bin/hello": script}, want: contract.Any},
 		"library": {host: mac, files: folderFiles{"bin/hello": script, "lib/a.node": forARM64, "lib/b.node": forMac},
 			want: "linux-arm64"},
-		"bin decides": {host: mac, files: folderFiles{"bin/hello": forARM, "lib/a.node": forARM64}, want: "linux-arm"},
-		"two platforms": {host: mac, files: folderFiles{"bin/hello": forARM, "bin/other": forARM64},
-			refusal: `"bin/hello" is for linux-arm, and "bin/other" for linux-arm64`},
+		"bin decides":   {host: mac, files: folderFiles{"bin/hello": forARM, "lib/a.node": forARM64}, want: "linux-arm"},
+		"two platforms": {host: mac, files: folderFiles{"bin/hello": forARM, "bin/other": forARM64}},
 		"named": {host: mac, named: "linux-amd64", files: folderFiles{"bin/hello": script, "lib/a.node": forARM},
 			want: "linux-amd64"},
-		"not cross-compiled": {host: mac, files: folderFiles{"bin/hello": forMac}, refusal: rebuild},
-		"not cross-compiled, named": {host: mac, named: "linux-arm", files: folderFiles{"bin/hello": forMac},
-			refusal: rebuild},
-		"library of the Mac": {host: mac, files: folderFiles{"bin/hello": script, "lib/a.node": forMac},
-			refusal: `"lib/a.node" is built for macOS`},
+		"not cross-compiled":        {host: mac, files: folderFiles{"bin/hello": forMac}},
+		"not cross-compiled, named": {host: mac, named: "linux-arm", files: folderFiles{"bin/hello": forMac}},
+		"library of the Mac":        {host: mac, files: folderFiles{"bin/hello": script, "lib/a.node": forMac}},
 		"second program of the Mac": {host: mac, files: folderFiles{"bin/hello": forARM, "bin/tool": forMac},
-			want: "linux-arm", note: "No box can run bin/tool"},
+			want: "linux-arm"},
 		"a second program for other boxes": {host: mac, named: "linux-amd64",
-			files: folderFiles{"bin/hello": script, "bin/tool": forARM}, want: "linux-amd64",
-			note: "bin/tool is a program for linux-arm"},
+			files: folderFiles{"bin/hello": script, "bin/tool": forARM}, want: "linux-amd64"},
 		"the kernel's name for 64-bit ARM": {host: mac, named: "linux-aarch64", files: folderFiles{"bin/hello": script},
-			want: "linux-aarch64", note: `write "platform": "linux-arm64"`},
-		"Linux takes its own": {host: "linux-amd64", files: folderFiles{"bin/hello": forARM},
-			refusal: `add "platform": "linux-arm"`},
-		"Debian's name for 32-bit ARM": {host: "linux-amd64", named: "linux-armhf", files: folderFiles{"bin/hello": forARM},
-			refusal: `add "platform": "linux-arm"`},
+			want: "linux-aarch64"},
+		"Linux takes its own":          {host: "linux-amd64", files: folderFiles{"bin/hello": forARM}},
+		"Debian's name for 32-bit ARM": {host: "linux-amd64", named: "linux-armhf", files: folderFiles{"bin/hello": forARM}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			members := `"component": "hello", "version": "1", "version_command": ["bin/hello"]`
@@ -101,14 +91,13 @@ func TestPlatformOfAFolder(t *testing.T) {
 			if err == nil {
 				notes, err = checkOn(t.Context(), row.host, dir, m)
 			}
-			switch {
-			case row.refusal != "":
-				if err == nil || !strings.Contains(err.Error(), row.refusal) {
-					t.Errorf("got %v, want %q", err, row.refusal)
-				}
-			case err != nil || m.Platform != row.want || !strings.Contains(strings.Join(notes, "\n"), row.note):
-				t.Errorf("got %s, %q and %v, want %s and %q", m.Platform, notes, err, row.want, row.note)
+			if golden.Refusal(t, err, row.want == ""); err != nil {
+				return
 			}
+			if m.Platform != row.want {
+				t.Errorf("got %s, want %s", m.Platform, row.want)
+			}
+			golden.Verbatim(t, notes)
 		})
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/test/golden"
 )
 
 // What is promoted counts, and the owner of the box has the last word.
@@ -70,16 +70,15 @@ func TestPromotedAndOwned(t *testing.T) {
 	if Gone(root, "former") {
 		t.Error("something is gone although nobody can tell what is promoted")
 	}
-	for text, want := range map[string]string{"SLUICE_POLL=9s\n": "", "SLUICE_POLL=soon\n": "SLUICE_POLL",
-		"SLUICE_STORE=file:///x\n": "can't be promoted", "SLUICE_NEW=1\n": "needs a newer sluice",
-		"SLUICE_RATE=-1\n": "negative"} {
-		s, err := contract.DecodeSetup([]byte(text))
-		if err == nil {
-			err = CheckSetup(root, s)
-		}
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%q: %v, want %q", text, err, want)
-		}
+	for text, refused := range map[string]bool{"SLUICE_POLL=9s": false, "SLUICE_POLL=soon": true,
+		"SLUICE_STORE=file:///x": true, "SLUICE_NEW=1": true, "SLUICE_RATE=-1": true} {
+		t.Run(text, func(t *testing.T) {
+			s, err := contract.DecodeSetup([]byte(text + "\n"))
+			if err == nil {
+				err = CheckSetup(root, s)
+			}
+			golden.Refusal(t, err, refused)
+		})
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
+	"sluice/test/golden"
 )
 
 func TestWindow(t *testing.T) {
@@ -83,22 +85,20 @@ func TestMayRoll(t *testing.T) {
 		conf, file string
 		component  contract.Component
 		urgent     bool
-		want       string
+		want       reason.Code
 	}{
-		"always": {"", "", "edge", false, ""},
-		"open":   {"SLUICE_WINDOW=Wed 11:00 2h\n", "", "edge", false, ""},
-		"closed": {"SLUICE_WINDOW=Sun 02:00 3h\n", "", "edge", false,
-			"window: it waits for Sunday 02:00 UTC"},
-		"open in its own zone": {"SLUICE_WINDOW=Wed 14:00 1m\n", localtime, "edge", false, ""},
-		"closed in its own zone": {"SLUICE_WINDOW=Wed 12:00 1m\n", localtime, "edge", false,
-			"window: it waits for Wednesday 12:00 EET"},
+		"always":                  {"", "", "edge", false, ""},
+		"open":                    {"SLUICE_WINDOW=Wed 11:00 2h\n", "", "edge", false, ""},
+		"closed":                  {"SLUICE_WINDOW=Sun 02:00 3h\n", "", "edge", false, reason.Window},
+		"open in its own zone":    {"SLUICE_WINDOW=Wed 14:00 1m\n", localtime, "edge", false, ""},
+		"closed in its own zone":  {"SLUICE_WINDOW=Wed 12:00 1m\n", localtime, "edge", false, reason.Window},
 		"urgent":                  {"SLUICE_WINDOW=Sun 02:00 3h\n", "", "edge", true, ""},
 		"what boxes run":          {"SLUICE_WINDOW=Sun 02:00 3h\n", "", "box", false, ""},
-		"the pipeline":            {"SLUICE_WINDOW=Sun 02:00 3h\n", "", "sluice", false, "window: "},
-		"the box is held":         {"", string(layout.Hold), "edge", true, "held: "},
-		"the component is held":   {"", "/etc/sluice/edge.hold", "edge", true, "held: "},
+		"the pipeline":            {"SLUICE_WINDOW=Sun 02:00 3h\n", "", "sluice", false, reason.Window},
+		"the box is held":         {"", string(layout.Hold), "edge", true, reason.Held},
+		"the component is held":   {"", "/etc/sluice/edge.hold", "edge", true, reason.Held},
 		"another one is held":     {"", "/etc/sluice/other.hold", "edge", false, ""},
-		"what boxes run, is held": {"", string(layout.Hold), "box", true, "held: "},
+		"what boxes run, is held": {"", string(layout.Hold), "box", true, reason.Held},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := layout.Root(t.TempDir())
@@ -114,8 +114,8 @@ func TestMayRoll(t *testing.T) {
 				t.Fatal(err)
 			}
 			err = MayRoll(root, c.component, c.urgent, at)
-			if (err == nil) != (c.want == "") || err != nil && (!strings.HasPrefix(err.Error(), c.want) ||
-				outcome.Exit(err) != outcome.ExitDeferred) {
+			golden.Refusal(t, err, c.want != "")
+			if outcome.CodeOf(err) != c.want || err != nil && outcome.Exit(err) != outcome.ExitDeferred {
 				t.Errorf("%v, want %q", err, c.want)
 			}
 		})

@@ -18,6 +18,7 @@ import (
 
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/test/golden"
 )
 
 var (
@@ -221,7 +222,7 @@ func TestGolden(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join("testdata", "golden", name+".json")
 			want, err := os.ReadFile(path)
-			if errors.Is(err, os.ErrNotExist) && os.Getenv("GOLDEN") == "new" { // a golden document is only ever added
+			if errors.Is(err, os.ErrNotExist) && golden.Renewing() { // a golden document is only ever added
 				if err := os.WriteFile(path, doc.encode(), 0o644); err != nil {
 					t.Fatal(err)
 				}
@@ -367,17 +368,12 @@ func TestFingerprintIsOfBothKeys(t *testing.T) {
 
 func TestVersionCheck(t *testing.T) {
 	s := Speaks{PointerLadder: {{1, 2}, {2, 0}}}
-	for step, want := range map[Step]string{
-		{1, 0}: "", {1, 2}: "", {2, 0}: "",
-		{1, 3}: "pointer 1.3 is newer than this sluice reads (1.0 to 1.2): upgrade sluice to read this",
-		{3, 0}: "pointer 3.0: unsupported major (this sluice reads 1, 2)",
-		{0, 9}: "pointer 0.9: unsupported major (this sluice reads 1, 2)",
+	for step, refused := range map[Step]bool{
+		{1, 0}: false, {1, 2}: false, {2, 0}: false,
+		{1, 3}: true, {3, 0}: true, {0, 9}: true,
 	} {
 		t.Run(step.String(), func(t *testing.T) {
-			err := s.Check(PointerLadder, step)
-			if (err == nil) != (want == "") || err != nil && err.Error() != want {
-				t.Error(err)
-			}
+			golden.Refusal(t, s.Check(PointerLadder, step), refused)
 		})
 	}
 	// The explicit error also where strict decoding would fail first.
@@ -394,83 +390,77 @@ func TestManifestRules(t *testing.T) {
 	if err := sampleManifest().Check(); err != nil {
 		t.Fatal(err)
 	}
-	for want, change := range map[string]func(*Manifest){
-		`without ".."`:                func(m *Manifest) { m.Files[0].Path = "../x" },
-		"relative and clean":          func(m *Manifest) { m.Files[0].Path = "/bin/x" },
-		"is listed twice":             func(m *Manifest) { m.Files = append(m.Files, File{"BIN/edge", 0o755, 1, digest}) },
-		"is both a file and a folder": func(m *Manifest) { m.Files = append(m.Files, File{"bin", 0o755, 1, digest}) },
-		"can't list itself":           func(m *Manifest) { m.Files[2].Path = "manifest.json" },
-		"over 4294967296 bytes":       func(m *Manifest) { m.Files[0].Size, m.Files[1].Size = MaxUnpacked, 1 },
-		"not a kind of unit file":     func(m *Manifest) { m.Files[1].Path = "units/x.txt" },
-		"belong to the component":     func(m *Manifest) { m.Files[1].Path = "units/sluice-x.service" },
-		"must be named edge.conf":     func(m *Manifest) { m.Files[2].Path = "sysusers.d/other.conf" },
-		"not a file of the bundle":    func(m *Manifest) { m.VersionCommand = []string{"bin/other"} },
-		"version_command: it is miss": func(m *Manifest) { m.VersionCommand = nil },
-		"not executable":              func(m *Manifest) { m.Files[0].Mode = 0o644 },
-		"may only list services":      func(m *Manifest) { m.Units.Restart[0].Unit = "edge.socket" },
-		"may only list timers":        func(m *Manifest) { m.Units.Quiesce = []string{"edge.socket"} },
-		"in both quiesce and restart": func(m *Manifest) { m.Units.Quiesce = []string{"edge.service"} },
-		"only an http probe has":      func(m *Manifest) { m.Gate.Probes[1].Status = 200 },
-		"exactly one of":              func(m *Manifest) { m.Gate.Probes[0].TCP = "127.0.0.1:1" },
-		"loopback address":            func(m *Manifest) { m.Gate.Probes[1].TCP = "192.0.2.1:80" },
-		"store together are over 15m0s": func(m *Manifest) {
+	for name, change := range map[string]func(*Manifest){
+		"a path that climbs":       func(m *Manifest) { m.Files[0].Path = "../x" },
+		"an absolute path":         func(m *Manifest) { m.Files[0].Path = "/bin/x" },
+		"a path in two cases":      func(m *Manifest) { m.Files = append(m.Files, File{"BIN/edge", 0o755, 1, digest}) },
+		"a file as a folder":       func(m *Manifest) { m.Files = append(m.Files, File{"bin", 0o755, 1, digest}) },
+		"itself as a file":         func(m *Manifest) { m.Files[2].Path = "manifest.json" },
+		"too large":                func(m *Manifest) { m.Files[0].Size, m.Files[1].Size = MaxUnpacked, 1 },
+		"a text among the units":   func(m *Manifest) { m.Files[1].Path = "units/x.txt" },
+		"a unit of the pipeline":   func(m *Manifest) { m.Files[1].Path = "units/sluice-x.service" },
+		"users of another name":    func(m *Manifest) { m.Files[2].Path = "sysusers.d/other.conf" },
+		"a command from elsewhere": func(m *Manifest) { m.VersionCommand = []string{"bin/other"} },
+		"no command":               func(m *Manifest) { m.VersionCommand = nil },
+		"a command without x":      func(m *Manifest) { m.Files[0].Mode = 0o644 },
+		"a socket to restart":      func(m *Manifest) { m.Units.Restart[0].Unit = "edge.socket" },
+		"a socket to quiesce":      func(m *Manifest) { m.Units.Quiesce = []string{"edge.socket"} },
+		"a service in two lists":   func(m *Manifest) { m.Units.Quiesce = []string{"edge.service"} },
+		"a status for tcp":         func(m *Manifest) { m.Gate.Probes[1].Status = 200 },
+		"a probe of two kinds":     func(m *Manifest) { m.Gate.Probes[0].TCP = "127.0.0.1:1" },
+		"a remote probe":           func(m *Manifest) { m.Gate.Probes[1].TCP = "192.0.2.1:80" },
+		"too long a gate": func(m *Manifest) {
 			m.Gate.Probes = append(m.Gate.Probes, Probe{Store: MaxGate - Duration(34*time.Second)})
 		},
-		"soak and the probe": func(m *Manifest) { m.Gate.PassWithin, m.Gate.Soak = math.MaxInt64, math.MaxInt64 },
-		"needs itself":       func(m *Manifest) { m.Needs["edge"] = OneOf{"1"} },
-		"needs.base[1]":      func(m *Manifest) { m.Needs["base"] = OneOf{"2", "2"} },
-		"nor a component":    func(m *Manifest) { m.Units.Restart[0].Reload = []string{"etc/edge"} },
-		"has to start again": func(m *Manifest) { m.Units.Restart[0].Reload = []string{"units/edge.service"} },
+		"times that overflow":   func(m *Manifest) { m.Gate.PassWithin, m.Gate.Soak = math.MaxInt64, math.MaxInt64 },
+		"its own need":          func(m *Manifest) { m.Needs["edge"] = OneOf{"1"} },
+		"a version twice":       func(m *Manifest) { m.Needs["base"] = OneOf{"2", "2"} },
+		"an unknown reload":     func(m *Manifest) { m.Units.Restart[0].Reload = []string{"etc/edge"} },
+		"a unit file to reload": func(m *Manifest) { m.Units.Restart[0].Reload = []string{"units/edge.service"} },
 	} {
-		t.Run(want, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			m, err := Spoken.DecodeManifest(sampleManifest().Encode())
 			if err != nil {
 				t.Fatal(err)
 			}
 			change(&m)
-			if err := m.Check(); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("want %q, got %v", want, err)
-			}
+			golden.Verbatim(t, m.Check())
 		})
 	}
 	self := sampleManifest()
 	self.Component, self.Files = "sluice", []File{{"units/sluice-apply@.service", 0o644, 1, digest}}
 	self.VersionCommand, self.Gate.Probes, self.Units = nil, nil, Units{Quiesce: []string{"sluice-apply@.service"}}
-	if err := self.Check(); err == nil || !strings.Contains(err.Error(), "kill the roll") {
-		t.Errorf("quiesce of apply: %v", err)
-	}
+	golden.Verbatim(t, self.Check()) // to quiesce apply would end the roll
 }
 
 func TestPointerRules(t *testing.T) {
-	for want, change := range map[string]func(*Pointer){
-		"is not below":    func(p *Pointer) { setKey(p, "bootstrap/other/1.0.0/x") },
-		"must be a clean": func(p *Pointer) { setKey(p, "bootstrap/edge/1.0.0/../x") },
-		"is no key":       func(p *Pointer) { setKey(p, "bootstrap/edge/1.0.0/%2e") },
-		"history has 11":  func(p *Pointer) { p.Payload.History = make([]Release, 11) },
-		"spread is over":  func(p *Pointer) { p.Payload.Spread = MaxSpread + 1 },
-		"it expires at": func(p *Pointer) {
+	for name, change := range map[string]func(*Pointer){
+		"another component's key": func(p *Pointer) { setKey(p, "bootstrap/other/1.0.0/x") },
+		"a key that climbs":       func(p *Pointer) { setKey(p, "bootstrap/edge/1.0.0/../x") },
+		"an escape in a key":      func(p *Pointer) { setKey(p, "bootstrap/edge/1.0.0/%2e") },
+		"too long a history":      func(p *Pointer) { p.Payload.History = make([]Release, 11) },
+		"too long a spread":       func(p *Pointer) { p.Payload.Spread = MaxSpread + 1 },
+		"expiry before the refresh": func(p *Pointer) {
 			p.Payload.RefreshedAt, p.Payload.ExpiresAt = at, At(at.Add(-1))
 		},
-		"was refreshed at": func(p *Pointer) { p.Payload.ExpiresAt = at },
-		"only the current release has deltas": func(p *Pointer) {
+		"expiry at the promote": func(p *Pointer) { p.Payload.ExpiresAt = at },
+		"deltas in the history": func(p *Pointer) {
 			p.Payload.History = []Release{withDeltas(samplePointer()).Payload.Current}
 		},
-		"deltas, the most is 16": func(p *Pointer) {
+		"too many deltas": func(p *Pointer) {
 			a := p.Payload.Current.Artifacts["linux-amd64"]
 			a.Deltas = make([]Delta, 17)
 			p.Payload.Current.Artifacts = map[Platform]Artifact{"linux-amd64": a}
 		},
-		"the delta from 0.9.0": func(p *Pointer) {
+		"another component's delta": func(p *Pointer) {
 			*p = withDeltas(*p)
 			p.Payload.Current.Artifacts["linux-amd64"].Deltas[0].Key = "bootstrap/rim/1/x"
 		},
 	} {
-		t.Run(want, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			p := samplePointer()
 			change(&p)
-			if err := p.check(); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("want %q, got %v", want, err)
-			}
+			golden.Verbatim(t, p.check())
 		})
 	}
 }
@@ -498,10 +488,11 @@ func TestCore(t *testing.T) {
 	// An envelope that is made otherwise, and says so, needs a newer sluice; one
 	// that does not say so is none.
 	var up *UpgradeError
-	if _, err := Spoken.DecodeEnvelope(wrap(future)); !errors.As(err, &up) ||
-		err.Error() != "envelope 9.9: unsupported major (this sluice reads 1)" {
+	_, err = Spoken.DecodeEnvelope(wrap(future))
+	if !errors.As(err, &up) {
 		t.Error(err)
 	}
+	golden.Verbatim(t, err)
 	if _, err := Spoken.DecodeEnvelope(wrap(strings.Replace(future, "9.9", "1.0", 1))); err == nil || errors.As(err, &up) {
 		t.Error(err)
 	}

@@ -3,6 +3,8 @@ package contract
 import (
 	"strings"
 	"testing"
+
+	"sluice/test/golden"
 )
 
 func dataful(d Data) Manifest {
@@ -12,32 +14,30 @@ func dataful(d Data) Manifest {
 }
 
 func TestData(t *testing.T) {
-	for text, want := range map[string]string{
-		`true`:                      "",
-		`["/srv/edge", "/var/x/y"]`: "",
-		`false`:                     "data must be true, or a list",
-		`[]`:                        "true stands for",
-		`"/srv/edge"`:               "must be true, or a list",
-		`["srv/edge"]`:              "must be the absolute",
-		`["/srv"]`:                  "not one at the top",
-		`["/srv/edge/"]`:            "must be the absolute",
-		`["/srv/a/../edge"]`:        "must be the absolute",
-		`["/srv/a\nb"]`:             "must be the absolute",
-		`["/home/edge"]`:            "it is in /home",
-		`["/opt/sluice/edge"]`:      "it is in /opt/sluice",
-		`["/srv/a", "/srv/a"]`:      "listed twice",
-		`["/srv/a", "/srv/a/b"]`:    "in another folder",
-		`["/srv/a", "/srv/ab"]`:     "",
-		`[1]`:                       "manifest",
-		`["/srv/a` + strings.Repeat(`", "/srv/a/`, maxFolders) + `"]`: "the limit is 16",
+	for text, refused := range map[string]bool{
+		`true`:                      false,
+		`["/srv/edge", "/var/x/y"]`: false,
+		`false`:                     true,
+		`[]`:                        true,
+		`"/srv/edge"`:               true,
+		`["srv/edge"]`:              true,
+		`["/srv"]`:                  true,
+		`["/srv/edge/"]`:            true,
+		`["/srv/a/../edge"]`:        true,
+		`["/srv/a\nb"]`:             true,
+		`["/home/edge"]`:            true,
+		`["/opt/sluice/edge"]`:      true,
+		`["/srv/a", "/srv/a"]`:      true,
+		`["/srv/a", "/srv/a/b"]`:    true,
+		`["/srv/a", "/srv/ab"]`:     false,
+		`[1]`:                       true,
+		`["/srv/a` + strings.Repeat(`", "/srv/a/`, maxFolders) + `"]`: true,
 	} {
 		t.Run(text, func(t *testing.T) {
 			doc := strings.Replace(string(dataful(Data{Kept: true}).Encode()), `"data": true`, `"data": `+text, 1)
 			m, err := Spoken.DecodeManifest([]byte(doc))
-			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-				t.Fatalf("%v; want %q", err, want)
-			}
-			if again, err := Spoken.DecodeManifest(m.Encode()); want == "" && (err != nil || !again.Data.Kept) {
+			golden.Refusal(t, err, refused)
+			if again, err := Spoken.DecodeManifest(m.Encode()); !refused && (err != nil || !again.Data.Kept) {
 				t.Errorf("written and read again: %v", err)
 			}
 		})

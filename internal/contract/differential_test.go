@@ -407,7 +407,7 @@ func TestDecodersAreFrugal(t *testing.T) {
 			over := append(slices.Clone(doc), bytes.Repeat([]byte(" "), MaxEnvelope+1-len(doc))...)
 			for _, reader := range []string{"pointer", "trust", "envelope", "heartbeat", "deployment", "result", "seen"} {
 				used, err := measured(func() error { return readers[reader](Spoken, over) })
-				if err == nil || !strings.Contains(err.Error(), "over 65536 bytes") || used > 64<<10 {
+				if err == nil || !strings.Contains(err.Error(), fmt.Sprint(MaxEnvelope)) || used > 64<<10 {
 					t.Errorf("one byte over the limit, read as %s: %v, %d bytes of memory", reader, err, used)
 				}
 			}

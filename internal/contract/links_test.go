@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"sluice/test/golden"
 )
 
 func linked(links map[string]string) Manifest {
@@ -18,34 +20,32 @@ func linked(links map[string]string) Manifest {
 
 func TestLinks(t *testing.T) {
 	for name, c := range map[string]struct {
-		links map[string]string
-		want  string
+		links   map[string]string
+		refused bool
 	}{
-		"to a file":           {map[string]string{"bin/x": "edge"}, ""},
-		"to a folder":         {map[string]string{"lib/x": "../bin"}, ""},
-		"to a link":           {map[string]string{"x/a": "b", "x/b": "../bin/edge"}, ""},
-		"out":                 {map[string]string{"bin/x": "../../edge"}, "no file or folder of the bundle"},
-		"out, and back":       {map[string]string{"bin/x": "../../1.0.0/bin/edge"}, "no file or folder of the bundle"},
-		"to the set":          {map[string]string{"bin/x": ".."}, "no file or folder of the bundle"},
-		"to the system":       {map[string]string{"bin/x": "/etc/passwd"}, "must be relative and clean"},
-		"by a detour":         {map[string]string{"bin/x": "y/../edge"}, "must be relative and clean"},
-		"to nothing":          {map[string]string{"bin/x": ""}, "must be relative and clean"},
-		"through a link":      {map[string]string{"x": "bin", "y": "x/edge"}, "no file or folder of the bundle"},
-		"in a circle":         {map[string]string{"x": "y", "y": "x"}, "no file or folder of the bundle"},
-		"below a link":        {map[string]string{"x": "bin", "x/y": "edge"}, "listed twice"},
-		"below a file":        {map[string]string{"bin/edge/x": "y", "bin/edge/y": "../edge"}, "both a file and a folder"},
-		"in place of a file":  {map[string]string{"bin/edge": "edge"}, "listed twice"},
-		"in place of a unit":  {map[string]string{"units/x.service": "edge.service"}, "put the file itself"},
-		"from outside":        {map[string]string{"../x": "bin"}, "must be relative and clean"},
-		"for the manifest":    {map[string]string{ManifestName: "bin/edge"}, "put the file itself"},
-		"in place of folders": {map[string]string{"units": "bin"}, "put the file itself"},
+		"to a file":           {map[string]string{"bin/x": "edge"}, false},
+		"to a folder":         {map[string]string{"lib/x": "../bin"}, false},
+		"to a link":           {map[string]string{"x/a": "b", "x/b": "../bin/edge"}, false},
+		"out":                 {map[string]string{"bin/x": "../../edge"}, true},
+		"out, and back":       {map[string]string{"bin/x": "../../1.0.0/bin/edge"}, true},
+		"to the set":          {map[string]string{"bin/x": ".."}, true},
+		"to the system":       {map[string]string{"bin/x": "/etc/passwd"}, true},
+		"by a detour":         {map[string]string{"bin/x": "y/../edge"}, true},
+		"to nothing":          {map[string]string{"bin/x": ""}, true},
+		"through a link":      {map[string]string{"x": "bin", "y": "x/edge"}, true},
+		"in a circle":         {map[string]string{"x": "y", "y": "x"}, true},
+		"below a link":        {map[string]string{"x": "bin", "x/y": "edge"}, true},
+		"below a file":        {map[string]string{"bin/edge/x": "y", "bin/edge/y": "../edge"}, true},
+		"in place of a file":  {map[string]string{"bin/edge": "edge"}, true},
+		"in place of a unit":  {map[string]string{"units/x.service": "edge.service"}, true},
+		"from outside":        {map[string]string{"../x": "bin"}, true},
+		"for the manifest":    {map[string]string{ManifestName: "bin/edge"}, true},
+		"in place of folders": {map[string]string{"units": "bin"}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := linked(c.links)
-			if err := m.Check(); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-				t.Fatalf("%v; want %q", err, c.want)
-			}
-			if again, err := Spoken.DecodeManifest(m.Encode()); c.want == "" && !maps.Equal(again.Links, c.links) {
+			golden.Refusal(t, m.Check(), c.refused)
+			if again, err := Spoken.DecodeManifest(m.Encode()); !c.refused && !maps.Equal(again.Links, c.links) {
 				t.Errorf("written and read again: %v, %v", again.Links, err)
 			}
 		})

@@ -3,13 +3,15 @@ package contract
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"sluice/test/golden"
 )
 
 // readers are how each golden document is read, by any build.
@@ -46,20 +48,20 @@ func ladderOf(name string) Ladder {
 	return RecordsLadder
 }
 
-// A golden is a document of a minor, kept for ever.
-type golden struct {
+// A goldenDocument is a document of a minor, kept for ever.
+type goldenDocument struct {
 	name string
 	step Step
 	data string
 }
 
-func goldens(t *testing.T) []golden {
+func goldens(t *testing.T) []goldenDocument {
 	t.Helper()
 	paths, err := filepath.Glob("testdata/golden/*.json")
 	if err != nil || len(paths) < len(readers) {
 		t.Fatalf("%d golden documents, %v", len(paths), err)
 	}
-	var out []golden
+	var out []goldenDocument
 	for _, path := range paths {
 		data, err := os.ReadFile(path)
 		if err != nil {
@@ -72,7 +74,7 @@ func goldens(t *testing.T) []golden {
 		if err != nil || readers[name] == nil {
 			t.Fatalf("%s: %v", path, err)
 		}
-		out = append(out, golden{name, step, string(data)})
+		out = append(out, goldenDocument{name, step, string(data)})
 	}
 	return out
 }
@@ -147,88 +149,63 @@ func stamp(doc, member string, s Step) string {
 func TestMatrix(t *testing.T) {
 	builds := map[string][]Step{"1.0 only": {{1, 0}}, "this one": nil, "1.2 and 2.0": {{1, 2}, {2, 0}},
 		"2.1 only": {{2, 1}}}
-	want := map[string]map[string]string{ // %s: the ladder
-		"1.0 only": {
-			"0.9": "%s 0.9: unsupported major (this sluice reads 1)", "1.0": "",
-			"1.1": "%s 1.1 is newer than this sluice reads (1.0 to 1.0): upgrade sluice to read this",
-			"1.2": "%s 1.2 is newer than this sluice reads (1.0 to 1.0): upgrade sluice to read this",
-			"1.3": "%s 1.3 is newer than this sluice reads (1.0 to 1.0): upgrade sluice to read this",
-			"2.0": "%s 2.0: unsupported major (this sluice reads 1)", "3.0": "%s 3.0: unsupported major (this sluice reads 1)"},
-		"1.2 and 2.0": {
-			"0.9": "%s 0.9: unsupported major (this sluice reads 1, 2)", "1.0": "", "1.1": "", "1.2": "",
-			"1.3": "%s 1.3 is newer than this sluice reads (1.0 to 1.2): upgrade sluice to read this",
-			"2.0": "", "3.0": "%s 3.0: unsupported major (this sluice reads 1, 2)"},
-		"2.1 only": {
-			"0.9": "%s 0.9: unsupported major (this sluice reads 2)", "1.0": "%s 1.0: unsupported major (this sluice reads 2)",
-			"1.1": "%s 1.1: unsupported major (this sluice reads 2)", "1.2": "%s 1.2: unsupported major (this sluice reads 2)",
-			"1.3": "%s 1.3: unsupported major (this sluice reads 2)", "2.0": "",
-			"3.0": "%s 3.0: unsupported major (this sluice reads 2)"},
-	}
-	// This build reads pointers as 1.3, manifests as 1.2, records as 1.1, and of everything else 1.0.
-	this := map[Ladder]map[string]string{}
-	for l, highest := range map[Ladder]string{PointerLadder: "1.3", ManifestLadder: "1.2", RecordsLadder: "1.1"} {
-		this[l] = maps.Clone(want["1.0 only"])
-		for _, step := range []string{"1.1", "1.2", "1.3"} {
-			this[l][step] = strings.Replace(this[l][step], "(1.0 to 1.0)", "(1.0 to "+highest+")", 1)
-			if step <= highest {
-				this[l][step] = ""
-			}
-		}
-	}
-	judge := func(t *testing.T, what, text string, l Ladder, err error) {
+	stamps := []string{"0.9", "1.0", "1.1", "1.2", "1.3", "2.0", "3.0"}
+	reads := map[string][]string{"1.0 only": {"1.0"}, "1.2 and 2.0": {"1.0", "1.1", "1.2", "2.0"}, "2.1 only": {"2.0"}}
+	// Of everything else, this build reads 1.0.
+	this := map[Ladder][]string{PointerLadder: {"1.0", "1.1", "1.2", "1.3"}, ManifestLadder: {"1.0", "1.1", "1.2"},
+		RecordsLadder: {"1.0", "1.1"}}
+	// judge wants no error for a step that is read. Otherwise it wants that of Check: see TestVersionCheck.
+	judge := func(t *testing.T, what string, read bool, ofCheck, err error) {
 		t.Helper()
-		if strings.Contains(text, "%s") {
-			text = fmt.Sprintf(text, l)
-		}
 		var up *UpgradeError
-		if (err == nil) != (text == "") || err != nil && (err.Error() != text || !errors.As(err, &up)) {
-			t.Errorf("%s: %v, want %q", what, err, text)
+		if (err == nil) != read || err != nil && (err.Error() != fmt.Sprint(ofCheck) || !errors.As(err, &up)) {
+			t.Errorf("%s: %v, want %v", what, err, ofCheck)
 		}
 	}
 	for _, g := range goldens(t) {
 		l := ladderOf(g.name)
 		for build, steps := range builds {
 			t.Run(fmt.Sprintf("%s-%s read by %s", g.name, g.step, build), func(t *testing.T) {
-				speaks, table := Spoken, want["1.0 only"]
+				speaks, table := Spoken, reads["1.0 only"]
 				if steps != nil {
-					speaks, table = Speaks{EnvelopeLadder: {One}, l: steps}, want[build]
+					speaks, table = Speaks{EnvelopeLadder: {One}, l: steps}, reads[build]
 				} else if this[l] != nil {
 					table = this[l]
 				}
-				for at, text := range table {
+				for _, at := range stamps {
 					step, err := Parse[Step](at)
 					if err != nil {
 						t.Fatal(err)
 					}
 					what := "stamped " + at
+					read := slices.Contains(table, at)
 					if g.name == "envelope" { // its version is in what it carries; decoded elsewhere
 						if step == One {
-							judge(t, what, "", l, readers[g.name](speaks, []byte(g.data)))
+							judge(t, what, true, nil, readers[g.name](speaks, []byte(g.data)))
 						}
 						continue
 					}
 					doc := stamp(g.data, "schema", step)
 					err = readers[g.name](speaks, []byte(doc))
-					if text == "" && step.before(g.step) { // it uses more than it says
-						if err == nil || !strings.Contains(err.Error(), "the document says that it is "+at) {
-							t.Errorf("%s: %v", what, err)
-						}
+					if read && step.before(g.step) { // it uses more than it says
+						golden.Verbatim(t, err)
 					} else {
-						judge(t, what, text, l, err)
+						judge(t, what, read, speaks.Check(l, step), err)
 					}
 					// The same where strict decoding would fail first.
-					if text != "" {
-						judge(t, what+", with a member nobody knows", text, l,
+					if !read {
+						judge(t, what+", with a member nobody knows", read, speaks.Check(l, step),
 							readers[g.name](speaks, []byte(strings.Replace(doc, "{", `{"novel": [{}], `, 1))))
 					}
 					if g.name == "pointer" || g.name == "trust" {
 						sealed := stamp(g.data, "envelope", step)
 						sealedSpeaks := Speaks{EnvelopeLadder: steps, PointerLadder: {{1, 3}}, TrustLadder: {{1, 2}}}
-						text := table[at]
 						if steps == nil {
-							sealedSpeaks[EnvelopeLadder], text = Spoken[EnvelopeLadder], want["1.0 only"][at]
+							sealedSpeaks[EnvelopeLadder] = Spoken[EnvelopeLadder]
+							read = step == One
 						}
-						judge(t, what+" (its envelope)", text, EnvelopeLadder, readers[g.name](sealedSpeaks, []byte(sealed)))
+						judge(t, what+" (its envelope)", read, sealedSpeaks.Check(EnvelopeLadder, step),
+							readers[g.name](sealedSpeaks, []byte(sealed)))
 					}
 				}
 			})

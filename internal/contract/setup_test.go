@@ -5,6 +5,8 @@ import (
 	"maps"
 	"strings"
 	"testing"
+
+	"sluice/test/golden"
 )
 
 const aSetup = `SLUICE_WINDOW=Sun 02:00 3h
@@ -78,36 +80,37 @@ func TestBadSetups(t *testing.T) {
 	for i := range MaxComponents + 1 {
 		many.WriteString("c" + strings.Repeat("x", i%20) + string(rune('a'+i/20)) + "=stable\n")
 	}
-	for text, want := range map[string]string{
-		"hello":                                 "KEY=VALUE",
-		"[shop-7]\nhello=":                      "channel",
-		"hello=none":                            "a single box",
-		"hello=":                                "channel",
-		"hello=Stable":                          "channel",
-		"Hello=stable":                          "component",
-		"hello=stable\nhello=stable":            "twice",
-		"box=edge":                              "SLUICE_CHANNEL in box.conf",
-		"[shop-7]\nbox=edge":                    "SLUICE_CHANNEL in box.conf",
-		"[shop-7]\nsluice=none":                 "channel",
-		"hello@stable=today":                    "not a time",
-		"hello@=2026-12-17T20:00:00.000000000Z": "channel",
-		"[shop-7]\nhello@stable=2026-12-17T20:00:00.000000000Z": "for all boxes",
-		"hello.port=1":                                  "name of a value",
-		"hello.PORT=":                                   "one line of text",
-		"hello.PORT=\x1b[2J":                            "one line of text",
-		"hello.PORT=" + string([]byte{0xff}):            "one line of text",
-		"hello.PORT=" + strings.Repeat("x", MaxValue+1): "one line of text",
-		"SLUICE_=1":                                     "no key of box.conf",
-		"[shop 7]":                                      "label",
-		"[shop-7":                                       "one section",
-		"[shop-7]\n[shop-7]":                            "one section",
-		"\n":                                            "KEY=VALUE",
-		many.String():                                   "at most 64 components",
-		strings.Repeat("x", MaxSetup+1):                 "is over",
+	for _, text := range []string{
+		"hello",
+		"[shop-7]\nhello=",
+		"hello=none",
+		"hello=",
+		"hello=Stable",
+		"Hello=stable",
+		"hello=stable\nhello=stable",
+		"box=edge",
+		"[shop-7]\nbox=edge",
+		"[shop-7]\nsluice=none",
+		"hello@stable=today",
+		"hello@=2026-12-17T20:00:00.000000000Z",
+		"[shop-7]\nhello@stable=2026-12-17T20:00:00.000000000Z",
+		"hello.port=1",
+		"hello.PORT=",
+		"hello.PORT=\x1b[2J",
+		"hello.PORT=" + string([]byte{0xff}),
+		"hello.PORT=" + strings.Repeat("x", MaxValue+1),
+		"SLUICE_=1",
+		"[shop 7]",
+		"[shop-7",
+		"[shop-7]\n[shop-7]",
+		"\n",
+		many.String(),
+		strings.Repeat("x", MaxSetup+1),
 	} {
-		if _, err := DecodeSetup([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.40q: %v, want %q", text, err, want)
-		}
+		t.Run(fmt.Sprintf("%.40q", text), func(t *testing.T) {
+			_, err := DecodeSetup([]byte(text))
+			golden.Verbatim(t, err)
+		})
 	}
 }
 

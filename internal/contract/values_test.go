@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"sluice/internal/reason"
+	"sluice/test/golden"
 )
 
 // valued is a manifest that declares values.
@@ -24,41 +25,32 @@ func TestValuesOfManifest(t *testing.T) {
 		many[fmt.Sprint("V", i)] = Value{}
 	}
 	for name, c := range map[string]struct {
-		m    Manifest
-		want string // "" is none
+		m       Manifest
+		refused bool
 	}{
-		"a default and a pattern": {valued(port), ""},
+		"a default and a pattern": {valued(port), false},
 		"in probes": {valued(port, Probe{TCP: "127.0.0.1:${PORT}"}, Probe{HTTP: "http://[::1]:${PORT}/"}),
-			""},
-		"without a default, in exec": {valued(port, Probe{Exec: []string{"bin/edge", "${KEY}"}}), ""},
-		"without a default, in tcp":  {valued(port, Probe{TCP: "127.0.0.1:${KEY}"}), "KEY needs a default"},
-		"one that is not declared": {valued(port, Probe{Exec: []string{"bin/edge", "${HOME}"}}),
-			`does not declare "HOME"`},
-		"no template language": {valued(port, Probe{TCP: "127.0.0.1:${PORT:-1}"}),
-			`does not declare "PORT:-1"`},
+			false},
+		"without a default, in exec": {valued(port, Probe{Exec: []string{"bin/edge", "${KEY}"}}), false},
+		"without a default, in tcp":  {valued(port, Probe{TCP: "127.0.0.1:${KEY}"}), true},
+		"one that is not declared":   {valued(port, Probe{Exec: []string{"bin/edge", "${HOME}"}}), true},
+		"no template language":       {valued(port, Probe{TCP: "127.0.0.1:${PORT:-1}"}), true},
 		"a probe that leaves loopback": {valued(map[string]Value{"HOST": {Default: "192.0.2.1"}}, Probe{TCP: "${HOST}:80"}),
-			"loopback"},
-		"a default that does not match": {valued(map[string]Value{"PORT": {Default: "80a", Pattern: "[0-9]+"}}),
-			`values.PORT: "80a" does not match [0-9]+`},
-		"a pattern that is none": {valued(map[string]Value{"PORT": {Pattern: "("}}), "its pattern"},
-		"a pattern that leaves its anchors": {valued(map[string]Value{"PORT": {Default: "a", Pattern: "x)|(a"}}),
-			"its pattern"},
+			true},
+		"a default that does not match":     {valued(map[string]Value{"PORT": {Default: "80a", Pattern: "[0-9]+"}}), true},
+		"a pattern that is none":            {valued(map[string]Value{"PORT": {Pattern: "("}}), true},
+		"a pattern that leaves its anchors": {valued(map[string]Value{"PORT": {Default: "a", Pattern: "x)|(a"}}), true},
 		"a pattern that is too long": {valued(map[string]Value{"PORT": {Pattern: strings.Repeat("a", MaxPattern+1)}}),
-			"over 256"},
-		"a name that is none":     {valued(map[string]Value{"port": {}}), "not the name of a value"},
-		"a secret":                {valued(map[string]Value{"PW": {Secret: true}}), ""},
-		"a secret with a default": {valued(map[string]Value{"PW": {Secret: true, Default: "x"}}), "no default"},
+			true},
+		"a name that is none":     {valued(map[string]Value{"port": {}}), true},
+		"a secret":                {valued(map[string]Value{"PW": {Secret: true}}), false},
+		"a secret with a default": {valued(map[string]Value{"PW": {Secret: true, Default: "x"}}), true},
 		"a secret in a probe": {valued(map[string]Value{"PW": {Secret: true}}, Probe{Exec: []string{"bin/edge", "${PW}"}}),
-			"is a secret"},
-		"two lines": {valued(map[string]Value{"PORT": {Default: "a\nb"}}), "one line"},
-		"too many":  {valued(many), "the limit is 64"},
+			true},
+		"two lines": {valued(map[string]Value{"PORT": {Default: "a\nb"}}), true},
+		"too many":  {valued(many), true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			if err := c.m.Check(); c.want == "" && err != nil || c.want != "" && (err == nil ||
-				!strings.Contains(err.Error(), c.want)) {
-				t.Errorf("%v, want %q", err, c.want)
-			}
-		})
+		t.Run(name, func(t *testing.T) { golden.Refusal(t, c.m.Check(), c.refused) })
 	}
 	self := valued(port)
 	if self.Component = "sluice"; self.Check() == nil {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"sluice/test/golden"
 )
 
 // Only a manifest that says how a probe is watched needs boxes that read 1.2.
@@ -11,18 +13,19 @@ func TestWatchOfAProbe(t *testing.T) {
 	const one, two = `{"unit": "api.service"}`, `{"unit": "api.service"}, {"unit": "pool@.service"}`
 	for name, c := range map[string]struct {
 		restart, probe string
-		schema, says   string
+		schema         string
+		refused        bool
 	}{
-		"nothing new":          {one, `"tcp": "127.0.0.1:1"`, "1.0", ""},
-		"off":                  {one, `"tcp": "127.0.0.1:1", "watch": "off"`, "1.2", ""},
-		"the only service":     {one, `"tcp": "127.0.0.1:1", "watch": "restart"`, "1.2", ""},
-		"an instance":          {two, `"tcp": "127.0.0.1:1", "unit": "pool@a.service"`, "1.2", ""},
-		"which of two":         {two, `"tcp": "127.0.0.1:1", "watch": "restart"`, "", "say with unit which one"},
-		"nothing to restart":   {"", `"tcp": "127.0.0.1:1", "watch": "restart"`, "", "has 0 services"},
-		"a stranger's service": {one, `"tcp": "127.0.0.1:1", "unit": "ssh.service"`, "", "no service of units.restart"},
-		"a pattern":            {two, `"tcp": "127.0.0.1:1", "unit": "pool@*.service"`, "", "no service of units.restart"},
-		"another word":         {one, `"tcp": "127.0.0.1:1", "watch": "on"`, "", "off, report or restart"},
-		"the store":            {one, `"store": "1m", "watch": "report"`, "", "only asked in a roll"},
+		"nothing new":          {one, `"tcp": "127.0.0.1:1"`, "1.0", false},
+		"off":                  {one, `"tcp": "127.0.0.1:1", "watch": "off"`, "1.2", false},
+		"the only service":     {one, `"tcp": "127.0.0.1:1", "watch": "restart"`, "1.2", false},
+		"an instance":          {two, `"tcp": "127.0.0.1:1", "unit": "pool@a.service"`, "1.2", false},
+		"which of two":         {two, `"tcp": "127.0.0.1:1", "watch": "restart"`, "", true},
+		"nothing to restart":   {"", `"tcp": "127.0.0.1:1", "watch": "restart"`, "", true},
+		"a stranger's service": {one, `"tcp": "127.0.0.1:1", "unit": "ssh.service"`, "", true},
+		"a pattern":            {two, `"tcp": "127.0.0.1:1", "unit": "pool@*.service"`, "", true},
+		"another word":         {one, `"tcp": "127.0.0.1:1", "watch": "on"`, "", true},
+		"the store":            {one, `"store": "1m", "watch": "report"`, "", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, err := Spoken.DecodeRecipe(fmt.Appendf(nil, `{"component": "api", "version": "1",
@@ -30,9 +33,7 @@ func TestWatchOfAProbe(t *testing.T) {
 			if err == nil {
 				m, err = Spoken.DecodeManifest(m.Encode())
 			}
-			if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
-				t.Fatalf("%v, want %q", err, c.says)
-			}
+			golden.Refusal(t, err, c.refused)
 			if err == nil && m.Schema.String() != c.schema {
 				t.Errorf("it is written as %s", m.Schema)
 			}

@@ -210,7 +210,7 @@ func TestLock(t *testing.T) {
 	}
 	now, cancel := context.WithCancel(ctx)
 	cancel()
-	if _, err := Acquire(now, path); !errors.Is(err, ErrBusy) || !strings.Contains(err.Error(), "held by pid") {
+	if _, err := Acquire(now, path); !errors.Is(err, ErrBusy) || !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) {
 		t.Errorf("second holder: %v", err)
 	}
 	l.Release()

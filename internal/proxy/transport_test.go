@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/test/golden"
 	"sluice/test/tinyproxy"
 )
 
@@ -78,28 +79,26 @@ func TestThroughTinyproxy(t *testing.T) {
 			t.Errorf("%s: %d, %v, after %d requests to the proxy", server.URL, status, err, proxy.Requests()-before)
 		}
 		for _, c := range []struct {
-			value, says   string
+			value         string
 			misconfigured bool
 		}{
-			{proxy.Address, "wants a user and a password (407 Proxy Authentication Required)", true},
-			{proxy.URL("wrong-secret"), "refuses the user or the password", true},
-			{proxy.URL("12/secret"), "write %2F for /", true},
-			{"http://user:secret@127.0.0.1:1", "the proxy http://127.0.0.1:1 (HTTP", false},
+			{proxy.Address, true},
+			{proxy.URL("wrong-secret"), true},
+			{proxy.URL("12/secret"), true},
+			{"http://user:secret@127.0.0.1:1", false},
 		} {
 			_, err := get(t, Settings{https: c.value, http: c.value}, server)
 			got, ok := errors.AsType[*Error](err)
-			if !ok || got.Misconfigured != c.misconfigured || !strings.Contains(err.Error(), c.says) ||
-				strings.Contains(err.Error(), "secret") {
+			if !ok || got.Misconfigured != c.misconfigured || strings.Contains(err.Error(), "secret") {
 				t.Errorf("%s by %s: %v", server.URL, c.value, err)
 			}
+			golden.Wording(t, err, tinyproxy.Local, "127.0.0.1")
 		}
 	}
 
 	only443 := tinyproxy.Start(t, "ConnectPort 443")
 	_, err := get(t, Settings{https: only443.URL(tinyproxy.Password)}, secure)
-	if err == nil || !strings.Contains(err.Error(), "(403 Forbidden): have it allow that host and port") {
-		t.Errorf("to a port that the proxy forbids: %v", err)
-	}
+	golden.Wording(t, err, tinyproxy.Local, "127.0.0.1") // to a port that the proxy forbids
 }
 
 // A proxy with TLS is checked by the system's authorities, and not by the settings for the server behind it.

@@ -10,6 +10,7 @@ import (
 
 	"sluice/internal/store"
 	"sluice/test/bucket"
+	"sluice/test/golden"
 )
 
 const pointerKey = "control/x.json"
@@ -38,22 +39,17 @@ func TestServersWithoutConditions(t *testing.T) {
 		habits []bucket.Habit
 		cond   store.Condition
 		want   error
-		says   string
 	}{
-		"ignores If-None-Match": {[]bucket.Habit{bucket.Ignores("If-None-Match")}, ifNone, store.ErrDenied,
-			"ignores If-None-Match"},
-		"ignores If-Match": {[]bucket.Habit{bucket.Ignores("If-Match")}, stale, store.ErrDenied, "ignores If-Match"},
+		"ignores If-None-Match": {[]bucket.Habit{bucket.Ignores("If-None-Match")}, ifNone, store.ErrDenied},
+		"ignores If-Match":      {[]bucket.Habit{bucket.Ignores("If-Match")}, stale, store.ErrDenied},
 		"refuses a quoted ETag, and ignores another": {[]bucket.Habit{bucket.UnquotedETags, bucket.Ignores("If-Match")},
-			stale, store.ErrDenied, "ignores If-Match"},
-		"refuses every ETag": {[]bucket.Habit{refuses(412, "PreconditionFailed", has("If-Match"))}, stale, store.ErrDenied,
-			"refuses If-Match with the right ETag"},
+			stale, store.ErrDenied},
+		"refuses every ETag": {[]bucket.Habit{refuses(412, "PreconditionFailed", has("If-Match"))}, stale, store.ErrDenied},
 		"refuses every new object": {[]bucket.Habit{refuses(412, "PreconditionFailed", has("If-None-Match"))}, stale,
-			store.ErrDenied, "does not create"},
-		"has no conditions": {[]bucket.Habit{bucket.NoConditions}, ifNone, store.ErrDenied, "not implemented"},
-		"has no If-Match": {[]bucket.Habit{refuses(501, "NotImplemented", has("If-Match"))}, stale, store.ErrDenied,
-			"not implemented"},
-		"is down": {[]bucket.Habit{refuses(503, "ServiceUnavailable", has("If-Match"))}, stale, store.ErrTransient,
-			"does not answer now"},
+			store.ErrDenied},
+		"has no conditions": {[]bucket.Habit{bucket.NoConditions}, ifNone, store.ErrDenied},
+		"has no If-Match":   {[]bucket.Habit{refuses(501, "NotImplemented", has("If-Match"))}, stale, store.ErrDenied},
+		"is down":           {[]bucket.Habit{refuses(503, "ServiceUnavailable", has("If-Match"))}, stale, store.ErrTransient},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -63,10 +59,10 @@ func TestServersWithoutConditions(t *testing.T) {
 			}
 			_, refusal := write(t, s, "mine", c.cond)
 			for _, err := range []error{refusal, store.CheckConditions(t.Context(), s)} {
-				if !errors.Is(err, c.want) || errors.Is(err, store.ErrDenied) == errors.Is(err, store.ErrTransient) ||
-					!strings.Contains(err.Error(), c.says) {
-					t.Errorf("got %v, want %q", err, c.says)
+				if !errors.Is(err, c.want) || errors.Is(err, store.ErrDenied) == errors.Is(err, store.ErrTransient) {
+					t.Errorf("got %v, want %v", err, c.want)
 				}
+				golden.Wording(t, err)
 			}
 			holds(t, s, "theirs")
 		})

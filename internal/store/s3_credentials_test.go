@@ -16,6 +16,7 @@ import (
 
 	"sluice/internal/store"
 	"sluice/test/bucket"
+	"sluice/test/golden"
 )
 
 // A machine is all that credentials can come from: a home, a box's identity, and a mock of the instance's metadata.
@@ -149,41 +150,39 @@ func TestAnIdentityThatFailsIsTheLast(t *testing.T) {
 	ops := named{"AWS_PROFILE": "ops"}
 	for name, c := range map[string]struct {
 		files, variables named
-		says             string
 	}{
-		"half a pair of variables": {box(keys("default", "box")), named{"AWS_ACCESS_KEY_ID": "env"}, "secret is missing"},
-		"a line end in a variable": {nil, named{"AWS_ACCESS_KEY_ID": "env\r", "AWS_SECRET_ACCESS_KEY": "hunter2\r"},
-			"line end"},
-		"a process that prints no JSON": {config("[default]\ncredential_process = echo hunter2"), nil, "no JSON"},
-		"an empty identity":             {box(""), nil, "no such profile"},
-		"an identity of another name":   {box(keys("box", "box")), nil, `profile "default"`},
-		"an identity without secret":    {box("[default]\naws_access_key_id = box"), nil, "must both be set"},
-		"an identity that is damaged":   {box("[default]\naws_secret_access_key hunter2"), nil, "has a line"},
-		"an unreadable identity":        {named{"identity/s3/file": ""}, nil, "is a directory"},
-		"a profile that is not there":   {config(keys("default", "user")), ops, `profile "ops"`},
-		"a profile without files":       {nil, ops, "no such profile"},
-		"a profile with but a region":   {config("[profile ops]\nregion = eu-1"), ops, "no such profile with credentials"},
-		"names in capitals": {config("[default]\nAWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=hunter2"), nil,
-			"three lines"},
-		"keys without a profile":   {config("aws_access_key_id=a\naws_secret_access_key=hunter2"), nil, "three lines"},
-		"a damaged file":           {config("hunter2"), nil, "has a line"},
-		"a file that is not there": {nil, named{"AWS_SHARED_CREDENTIALS_FILE": "$HOME/typo"}, "no such file"},
-		"a role":                   {config(keys("default", "user") + "role_arn = a"), nil, "role_arn is not supported"},
+		"half a pair of variables":      {box(keys("default", "box")), named{"AWS_ACCESS_KEY_ID": "env"}},
+		"a line end in a variable":      {nil, named{"AWS_ACCESS_KEY_ID": "env\r", "AWS_SECRET_ACCESS_KEY": "hunter2\r"}},
+		"a process that prints no JSON": {config("[default]\ncredential_process = echo hunter2"), nil},
+		"an empty identity":             {box(""), nil},
+		"an identity of another name":   {box(keys("box", "box")), nil},
+		"an identity without secret":    {box("[default]\naws_access_key_id = box"), nil},
+		"an identity that is damaged":   {box("[default]\naws_secret_access_key hunter2"), nil},
+		"an unreadable identity":        {named{"identity/s3/file": ""}, nil},
+		"a profile that is not there":   {config(keys("default", "user")), ops},
+		"a profile without files":       {nil, ops},
+		"a profile with but a region":   {config("[profile ops]\nregion = eu-1"), ops},
+		"names in capitals":             {config("[default]\nAWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=hunter2"), nil},
+		"keys without a profile":        {config("aws_access_key_id=a\naws_secret_access_key=hunter2"), nil},
+		"a damaged file":                {config("hunter2"), nil},
+		"a file that is not there":      {nil, named{"AWS_SHARED_CREDENTIALS_FILE": "$HOME/typo"}},
+		"a role":                        {config(keys("default", "user") + "role_arn = a"), nil},
 		"a process that fails": {named{".aws/config": "[default]\ncredential_process = sh $HOME/script",
-			"script": "echo the vault is locked >&2; exit 3"}, nil, "exit status 3: the vault is locked"},
-		"no login": {config("[default]\nsso_start_url = https://example.com\nsso_account_id = 1\nsso_role_name = a"), nil,
-			"aws sso login"},
-		"no web identity": {nil, named{"AWS_WEB_IDENTITY_TOKEN_FILE": "$HOME/token"}, "no such file"},
+			"script": "echo the vault is locked >&2; exit 3"}, nil},
+		"no login": {
+			config("[default]\nsso_start_url = https://example.com\nsso_account_id = 1\nsso_role_name = a"), nil},
+		"no web identity": {nil, named{"AWS_WEB_IDENTITY_TOKEN_FILE": "$HOME/token"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMachine(t, c.files, c.variables)
 			signer, err := m.read()
 			_, listed := m.store.List(t.Context(), "control/")
 			for _, err := range []error{err, listed} {
-				if !errors.Is(err, store.ErrDenied) || store.IsNotExist(err) || !strings.Contains(err.Error(), c.says) ||
-					strings.Contains(err.Error(), "hunter2") {
-					t.Errorf("got %v, want %q", err, c.says)
+				if !errors.Is(err, store.ErrDenied) || store.IsNotExist(err) || strings.Contains(err.Error(), "hunter2") {
+					t.Errorf("got %v", err)
 				}
+				// What the S3 library says is cut at a fixed length, so its end depends on that of the temporary folder.
+				golden.Wording(t, strings.SplitAfter(err.Error(), "aws sso login")[0])
 			}
 			if signer != nil || m.asked.Load() > 0 {
 				t.Errorf("signed by %v, after %d requests for metadata", signer, m.asked.Load())
@@ -212,10 +211,11 @@ func TestAnIdentityChanges(t *testing.T) {
 func TestARoleThatFailsIsTriedAgain(t *testing.T) {
 	m := newMachine(t, nil, nil)
 	m.role.Store("broken")
-	if signer, err := m.read(); signer != nil || !errors.Is(err, store.ErrTransient) ||
-		!strings.Contains(err.Error(), "the instance's role: 500") {
+	signer, err := m.read()
+	if signer != nil || !errors.Is(err, store.ErrTransient) {
 		t.Errorf("signed by %v: %v", signer, err)
 	}
+	golden.Wording(t, err)
 	m.role.Store("instance")
 	if signer, err := m.read(); signer != "instance" {
 		t.Errorf("signed by %v: %v", signer, err)
@@ -227,10 +227,11 @@ func TestNoCredentials(t *testing.T) {
 	m := newMachine(t, nil, nil)
 	m.role.Store("")
 	for range 2 {
-		if signer, err := m.read(); signer != "" || !errors.Is(err, store.ErrDenied) ||
-			!strings.Contains(err.Error(), "No credentials were found") {
+		signer, err := m.read()
+		if signer != "" || !errors.Is(err, store.ErrDenied) {
 			t.Errorf("signed by %v: %v", signer, err)
 		}
+		golden.Wording(t, err)
 	}
 	if m.asked.Load() != 1 {
 		t.Errorf("%d requests for metadata", m.asked.Load())

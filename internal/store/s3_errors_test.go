@@ -7,6 +7,7 @@ import (
 
 	"sluice/internal/store"
 	"sluice/test/bucket"
+	"sluice/test/golden"
 )
 
 func TestADenialNamesTheRight(t *testing.T) {
@@ -20,23 +21,27 @@ func TestADenialNamesTheRight(t *testing.T) {
 	_, missing := s.Get(t.Context(), "control/a", 10, "")
 	_, written := store.PutBytes(t.Context(), s, "control/a", nil, store.Condition{})
 	_, listed := s.List(t.Context(), "control/")
-	for says, err := range map[string]error{
-		"need s3:GetObject on arn:aws:s3:::fleet/shop/status/a":     forbidden,
-		"does not exist, s3:ListBucket on arn:aws:s3:::fleet":       missing,
-		"need s3:PutObject on arn:aws:s3:::fleet/shop/control/a":    written,
-		"need s3:DeleteObject on arn:aws:s3:::fleet/shop/control/a": s.Delete(t.Context(), "control/a"),
-		"need s3:ListBucket on arn:aws:s3:::fleet":                  listed,
+	for _, c := range []struct {
+		right string
+		err   error
+	}{
+		{"s3:GetObject", forbidden},
+		{"s3:ListBucket", missing},
+		{"s3:PutObject", written},
+		{"s3:DeleteObject", s.Delete(t.Context(), "control/a")},
+		{"s3:ListBucket", listed},
 	} {
-		if !errors.Is(err, store.ErrDenied) || !strings.Contains(err.Error(), says) {
-			t.Errorf("got %v, want %q", err, says)
+		if !errors.Is(c.err, store.ErrDenied) || !strings.Contains(c.err.Error(), c.right) {
+			t.Errorf("got %v, want %s", c.err, c.right)
 		}
+		golden.Wording(t, c.err)
 	}
 
 	// No right helps against a wrong secret.
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "mistyped")
 	_, err := openS3(t, server.Address, "/shop").Get(t.Context(), "control/a", 10, "")
 	if !errors.Is(err, store.ErrDenied) || strings.Contains(err.Error(), "s3:GetObject") ||
-		!strings.Contains(err.Error(), "those of AWS_ACCESS_KEY_ID") {
+		!strings.Contains(err.Error(), "AWS_ACCESS_KEY_ID") {
 		t.Error(err)
 	}
 }

@@ -1,6 +1,10 @@
 package systemd
 
-import "testing"
+import (
+	"testing"
+
+	"sluice/test/golden"
+)
 
 func TestEndedNamesTheCommandThatFailed(t *testing.T) {
 	const cldKilled = 2
@@ -14,26 +18,20 @@ func TestEndedNamesTheCommandThatFailed(t *testing.T) {
 		directive string
 		commands  [][]any
 		main      Unit
-		want      string
 	}{
-		"after the start": {"ExecStartPost", [][]any{passes, fails}, Unit{ExitCode: cldExited, MainExit: 6},
-			"its ExecStartPost= ended with exit status 3 (exit-code)"},
-		"and SIGTERM is an error": {"ExecStartPost", [][]any{fails}, Unit{ExitCode: cldExited, ExitStatus: 143, MainExit: 6},
-			"its ExecStartPost= ended with exit status 3 (exit-code)"},
+		"after the start":         {"ExecStartPost", [][]any{passes, fails}, Unit{ExitCode: cldExited, MainExit: 6}},
+		"and SIGTERM is an error": {"ExecStartPost", [][]any{fails}, Unit{ExitCode: cldExited, ExitStatus: 143, MainExit: 6}},
 		"before the start": {"ExecStartPre", [][]any{command(false, cldKilled, 9)},
-			Unit{ExitCode: cldExited, ExitStatus: 1, MainExit: 1}, "its ExecStartPre= was ended by signal 9 (exit-code)"},
-		"the main process is first": {"ExecStopPost", [][]any{fails}, Unit{ExitCode: cldExited, ExitStatus: 2, MainExit: 4},
-			"it ended with exit status 2 (exit-code)"},
+			Unit{ExitCode: cldExited, ExitStatus: 1, MainExit: 1}},
+		"the main process is first": {"ExecStopPost", [][]any{fails}, Unit{ExitCode: cldExited, ExitStatus: 2, MainExit: 4}},
 		"it may fail": {"ExecStartPre", [][]any{command(true, cldExited, 3)},
-			Unit{ExitCode: cldExited, ExitStatus: 2, MainExit: 6}, "it ended with exit status 2 (exit-code)"},
+			Unit{ExitCode: cldExited, ExitStatus: 2, MainExit: 6}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := c.main
 			u.Result = "exit-code"
 			u.Culprit = culprit(map[string]any{c.directive: c.commands}, u)
-			if got := u.Ended(); got != c.want {
-				t.Errorf("%q, want %q", got, c.want)
-			}
+			golden.Verbatim(t, u.Ended())
 		})
 	}
 }

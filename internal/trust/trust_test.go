@@ -11,6 +11,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/test/golden"
 )
 
 var now = contract.At(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
@@ -211,10 +212,11 @@ func TestWalk(t *testing.T) {
 		t.Errorf("at %d, %v", back.Number, err)
 	}
 	// An older one in the next one's place.
-	if _, err := end.Walk(from(map[int][]byte{14: docs[13]}), nil); word(err) != reason.BadSignature ||
-		!strings.Contains(err.Error(), "trust document 13 is in the place of document 14") {
+	_, err = end.Walk(from(map[int][]byte{14: docs[13]}), nil)
+	if word(err) != reason.BadSignature {
 		t.Error(err)
 	}
+	golden.Wording(t, err)
 	// None is left out.
 	if _, err := end.Walk(from(map[int][]byte{14: docs[15]}), nil); word(err) != reason.BadSignature {
 		t.Error(err)

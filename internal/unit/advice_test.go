@@ -1,25 +1,24 @@
 package unit
 
 import (
-	"strings"
 	"testing"
 
 	"sluice/internal/contract"
+	"sluice/test/golden"
 )
 
 // Whoever ships what may cut a box off is told of the probe, and of a service that nobody starts
 // again.
 func TestAdvice(t *testing.T) {
-	const probe, once = "add the probe", "No Restart= in fw.service"
-	for text, want := range map[string]string{
-		"ExecStart=/usr/sbin/nft -f /opt/sluice/fw/current/etc/rules\nRestart=always": probe,
-		"ExecStartPre=-/sbin/ip route add prohibit 192.0.2.1\nRestart=always":         probe,
-		"AmbientCapabilities=CAP_NET_BIND_SERVICE CAP_NET_ADMIN\nRestart=always":      probe,
-		"CapabilityBoundingSet=~CAP_NET_ADMIN\nRestart=always":                        "",
-		"ExecStart=/opt/sluice/fw/current/bin/shift\nRestart=on-failure":              "",
-		"# ExecStart=/usr/sbin/nft -f x\nRestart=always":                              "",
-		"ExecStart=/opt/sluice/fw/current/bin/shift":                                  once,
-		"Type=oneshot\nExecStart=/opt/sluice/fw/current/bin/shift":                    "",
+	for text, want := range map[string]int{
+		"ExecStart=/usr/sbin/nft -f /opt/sluice/fw/current/etc/rules\nRestart=always": 1,
+		"ExecStartPre=-/sbin/ip route add prohibit 192.0.2.1\nRestart=always":         1,
+		"AmbientCapabilities=CAP_NET_BIND_SERVICE CAP_NET_ADMIN\nRestart=always":      1,
+		"CapabilityBoundingSet=~CAP_NET_ADMIN\nRestart=always":                        0,
+		"ExecStart=/opt/sluice/fw/current/bin/shift\nRestart=on-failure":              0,
+		"# ExecStart=/usr/sbin/nft -f x\nRestart=always":                              0,
+		"ExecStart=/opt/sluice/fw/current/bin/shift":                                  1,
+		"Type=oneshot\nExecStart=/opt/sluice/fw/current/bin/shift":                    0,
 	} {
 		t.Run(text, func(t *testing.T) {
 			files := map[string]string{"units/fw.service": "[Service]\n" + text + "\n", "units/fw.socket": ""}
@@ -30,8 +29,11 @@ func TestAdvice(t *testing.T) {
 				t.Fatal(err)
 			}
 			lines, err := b.Advice()
-			if got := strings.Join(lines, "\n"); err != nil || (got == "") != (want == "") || !strings.Contains(got, want) {
-				t.Errorf("%v, %v", got, err)
+			if err != nil || len(lines) != want {
+				t.Errorf("%q, %v", lines, err)
+			}
+			for _, line := range lines {
+				golden.Verbatim(t, line)
 			}
 		})
 	}

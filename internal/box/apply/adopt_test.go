@@ -16,6 +16,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 )
 
 // byHand sets a box up by hand: a service with a program, and a timer, both
@@ -128,32 +129,27 @@ func TestAdoptWithoutAJournal(t *testing.T) {
 // What could not be put back exactly is refused, and nothing is touched.
 func TestAdoptRefuses(t *testing.T) {
 	unit := "/etc/systemd/system/edge.service"
-	for name, c := range map[string]struct {
-		spoil func(b *testbox)
-		says  string
-	}{
-		"not listed": {func(b *testbox) { b.adopts() }, "SLUICE_ADOPT"},
-		"not there":  {func(b *testbox) { b.adopts(unit, "/usr/local/bin/none") }, "is not there"},
-		"a link": {func(b *testbox) {
+	for name, spoil := range map[string]func(b *testbox){
+		"not listed": func(b *testbox) { b.adopts() },
+		"not there":  func(b *testbox) { b.adopts(unit, "/usr/local/bin/none") },
+		"a link": func(b *testbox) {
 			b.must(os.Remove(b.root.Join(unit)))
 			b.must(os.Symlink("/x", b.root.Join(unit)))
-		}, "not a regular file"},
-		"a folder":   {func(b *testbox) { b.adopts(unit, "/usr/local") }, "not a regular file"},
-		"anybody's":  {func(b *testbox) { b.must(os.Chmod(b.root.Join(unit), 0o666)) }, "only its owner"},
-		"somebody's": {func(b *testbox) { b.must(os.Chown(b.root.Join(unit), 1, 1)) }, "a copy that root owns"},
-		"in somebody's folder": {func(b *testbox) { b.must(os.Chown(b.root.Join("/usr/local"), 1, 1)) },
-			`"/usr/local" belongs to uid 1`},
-		"in anybody's folder": {func(b *testbox) { b.must(os.Chmod(b.root.Join("/usr/local"), 0o775)) },
-			`other than root can write to "/usr/local"`},
-		"no [Install]": {func(b *testbox) {
+		},
+		"a folder":             func(b *testbox) { b.adopts(unit, "/usr/local") },
+		"anybody's":            func(b *testbox) { b.must(os.Chmod(b.root.Join(unit), 0o666)) },
+		"somebody's":           func(b *testbox) { b.must(os.Chown(b.root.Join(unit), 1, 1)) },
+		"in somebody's folder": func(b *testbox) { b.must(os.Chown(b.root.Join("/usr/local"), 1, 1)) },
+		"in anybody's folder":  func(b *testbox) { b.must(os.Chmod(b.root.Join("/usr/local"), 0o775)) },
+		"no [Install]": func(b *testbox) {
 			b.must(os.WriteFile(b.root.Join(unit), []byte("[Service]\nExecStart=/x\n"), 0o644))
-		}, "[Install]"},
-		"unreadable": {func(b *testbox) { b.must(os.Chmod(b.root.Join(unit), 0o200)) }, "able to read"},
-		"a template": {func(b *testbox) { b.adopts(unit, "/etc/systemd/system/edge@.service") }, "templates and drop-ins"},
-		"a drop-in": {func(b *testbox) {
+		},
+		"unreadable": func(b *testbox) { b.must(os.Chmod(b.root.Join(unit), 0o200)) },
+		"a template": func(b *testbox) { b.adopts(unit, "/etc/systemd/system/edge@.service") },
+		"a drop-in": func(b *testbox) {
 			b.adopts(unit, "/etc/systemd/system/edge.service.d/x.conf")
-		}, "templates and drop-ins"},
-		"another's": {func(b *testbox) {
+		},
+		"another's": func(b *testbox) {
 			other := &testbox{t: b.t, root: b.root, state: record.State{Root: b.root, Disk: b.disk, Name: "other"},
 				manager: b.manager, disk: b.disk}
 			for _, p := range []layout.Place{layout.Sets, layout.StagedMark} {
@@ -170,16 +166,16 @@ func TestAdoptRefuses(t *testing.T) {
 			b.must(other.state.Save(layout.Applied, contract.Applied{Schema: contract.One,
 				Build: contract.Build{Tuple: build, ManifestSHA256: digest}}))
 			b.adopts(unit, "/etc/systemd/system/old.timer")
-		}, "belongs to component other"},
-		"a link of its own": {func(b *testbox) {
+		},
+		"a link of its own": func(b *testbox) {
 			at := b.root.Join("/etc/systemd/system/rescue.target.wants/edge.service")
 			b.must(os.MkdirAll(filepath.Dir(at), 0o755))
 			b.must(os.Symlink("../edge.service", at))
-		}, "rescue.target.wants"},
-		"odd name": {func(b *testbox) {
+		},
+		"odd name": func(b *testbox) {
 			b.must(os.WriteFile(b.root.Join("/etc/a\u202eb"), nil, 0o644))
 			b.adopts(unit, "/etc/a\u202eb")
-		}, "can't be printed"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if strings.Contains(name, "somebody's") && os.Geteuid() != 0 {
@@ -187,12 +183,10 @@ func TestAdoptRefuses(t *testing.T) {
 			}
 			b := newBox(t)
 			b.byHand()
-			c.spoil(b)
+			spoil(b)
 			one := b.stageFull("1")
 			_ = b.apply()
-			if r := b.ended(one, outcome.Refused, reason.ForeignFile); !strings.Contains(string(r.Reason), c.says) {
-				t.Errorf("%q does not say %q", r.Reason, c.says)
-			}
+			golden.Wording(t, b.ended(one, outcome.Refused, reason.ForeignFile).Reason)
 			if exists(b.state.Set(contract.BeforeSluice)) || exists(b.root.PartialSet("edge", string(contract.BeforeSluice))) ||
 				exists(b.state.Path(layout.Current)) {
 				t.Error("something is left")
@@ -211,26 +205,26 @@ func TestAdoptedGoesBackWhereRootDecides(t *testing.T) {
 	const kept = "/opt/sluice/edge/edited/adopted" + program
 	for name, c := range map[string]struct {
 		change func(b *testbox)
-		why    string // it does not go back
+		kept   bool // it does not go back
 	}{
 		"a link of a service": {func(b *testbox) {
 			b.must(os.Rename(b.root.Join("/usr/local"), b.root.Join("/usr/local-")))
 			b.must(os.Symlink("../srv", b.root.Join("/usr/local")))
 			b.must(os.Lchown(b.root.Join("/usr/local"), 1, 1))
-		}, `"/usr/local" belongs to uid 1`},
+		}, true},
 		"a folder of a service": {func(b *testbox) {
 			b.must(os.Remove(b.root.Join(program)))
 			b.must(os.Chown(b.root.Join("/usr/local/bin"), 1, 1))
-		}, `"/usr/local/bin" belongs to uid 1`},
+		}, true},
 		"a folder in its place": {func(b *testbox) {
 			b.must(os.Remove(b.root.Join(program)))
 			b.must(os.Mkdir(b.root.Join(program), 0o755))
-		}, "there is a folder now"},
+		}, true},
 		"a link of root": {func(b *testbox) {
 			b.must(os.RemoveAll(b.root.Join("/usr/local/bin")))
 			b.must(os.Symlink("../../srv/bin", b.root.Join("/usr/local/bin")))
-		}, ""},
-		"no folder": {func(b *testbox) { b.must(os.RemoveAll(b.root.Join("/usr/local"))) }, ""},
+		}, false},
+		"no folder": {func(b *testbox) { b.must(os.RemoveAll(b.root.Join("/usr/local"))) }, false},
 	} {
 		for _, how := range []string{"removed", "gone back"} {
 			t.Run(name+", "+how, func(t *testing.T) {
@@ -249,7 +243,7 @@ func TestAdoptedGoesBackWhereRootDecides(t *testing.T) {
 					b.refuse()
 					b.must(b.apply())
 					word := reason.Code("")
-					if c.why != "" {
+					if c.kept {
 						word = reason.Kept
 					}
 					r = b.ended(one, outcome.Removed, word)
@@ -265,20 +259,20 @@ func TestAdoptedGoesBackWhereRootDecides(t *testing.T) {
 					_ = b.apply()
 					r = b.ended(one, outcome.RolledBack, reason.Gate)
 				}
-				if in, _ := os.ReadDir(victim); c.why != "" && len(in) > 0 {
+				if in, _ := os.ReadDir(victim); c.kept && len(in) > 0 {
 					t.Errorf("root was led to %v", in)
 				}
 				at := program
-				if c.why != "" {
+				if c.kept {
 					at = kept
 				}
 				if data, err := os.ReadFile(b.root.Join(at)); err != nil || string(data) != "#!edge of old" {
 					t.Errorf("%q, %v", data, err)
 				}
-				if strings.Contains(string(r.Reason), "is in "+kept+" and not in its place") != (c.why != "") ||
-					!strings.Contains(string(r.Reason), c.why) || strings.Contains(string(r.Reason), "somebody has changed") {
+				if strings.Contains(string(r.Reason), kept) != c.kept {
 					t.Errorf("it says %q", r.Reason)
 				}
+				golden.Wording(t, r.Reason)
 			})
 		}
 	}

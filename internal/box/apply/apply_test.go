@@ -26,6 +26,7 @@ import (
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
 	"sluice/test/fault"
+	"sluice/test/golden"
 	"sluice/test/recorder"
 	"sluice/test/signed"
 	"sluice/test/tree"
@@ -278,7 +279,7 @@ func TestLastLines(t *testing.T) {
 			b.must(b.apply())
 			two := b.stage("2", nil, nil)
 			b.manager.OnStart = b.failsOn("2")
-			const lines = "last lines of edge.service: log of edge.service"
+			const lines = "log of edge.service"
 			if err := b.apply(); err == nil || strings.Contains(err.Error(), lines) {
 				t.Error(err)
 			}
@@ -338,33 +339,32 @@ func TestGateReasons(t *testing.T) {
 	for name, c := range map[string]struct {
 		start func(*systemd.Unit) string
 		word  reason.Code
-		says  string
 	}{
 		"exits 78": {func(u *systemd.Unit) string {
 			u.ExitCode, u.ExitStatus = 1, 78
 			return systemd.JobDone
-		}, reason.Gate, "exited 78"},
+		}, reason.Gate},
 		"never active": {func(u *systemd.Unit) string {
 			u.ActiveState = "activating"
 			return systemd.JobDone
-		}, reason.Gate, "not within 5ms"},
+		}, reason.Gate},
 		"killed": {func(u *systemd.Unit) string {
 			u.ActiveState, u.ExitCode, u.ExitStatus = "failed", 2, 9
 			return systemd.JobDone
-		}, reason.Gate, "signal 9"},
-		"job failed": {func(u *systemd.Unit) string { return "timeout" }, reason.Gate, `ended as "timeout"`},
+		}, reason.Gate},
+		"job failed": {func(u *systemd.Unit) string { return "timeout" }, reason.Gate},
 		"changed on disk": {func(u *systemd.Unit) string {
 			u.NeedReload = true
 			return systemd.JobDone
-		}, reason.Gate, "changed after the manager read it"},
+		}, reason.Gate},
 		"a drop-in": {func(u *systemd.Unit) string {
 			u.Exec = "/usr/local/bin/other"
 			return systemd.JobDone
-		}, reason.Gate, "a drop-in replaces it"},
+		}, reason.Gate},
 		"inactive, exits 0": {func(u *systemd.Unit) string {
 			u.ActiveState, u.ExitCode = "inactive", 1
 			return systemd.JobDone
-		}, reason.Gate, "exit status 0"},
+		}, reason.Gate},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -380,9 +380,7 @@ func TestGateReasons(t *testing.T) {
 				return systemd.JobDone
 			}
 			_ = b.apply()
-			if r := b.ended(two, outcome.RolledBack, c.word); !strings.Contains(string(r.Reason), c.says) {
-				t.Errorf("%q does not say %q", r.Reason, c.says)
-			}
+			golden.Verbatim(t, b.ended(two, outcome.RolledBack, c.word).Reason)
 			b.runs("1")
 		})
 	}
@@ -533,10 +531,7 @@ func TestForeignOfAnotherComponent(t *testing.T) {
 		Build:   contract.Build{Tuple: tuple, ManifestSHA256: contract.Sum(m.Encode())},
 		Vouched: contract.Vouched{Trust: 1, KeyIDs: []string{}}}))
 	_ = other.apply()
-	r := other.ended(tuple, outcome.Refused, reason.ForeignFile)
-	if !strings.Contains(string(r.Reason), "component edge") {
-		t.Error(r.Reason)
-	}
+	golden.Wording(t, other.ended(tuple, outcome.Refused, reason.ForeignFile).Reason)
 }
 
 func TestDriftIsKeptBesideAndReplaced(t *testing.T) {

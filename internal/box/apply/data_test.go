@@ -18,6 +18,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 )
 
 const (
@@ -230,7 +231,6 @@ func TestDataThatCantBeKept(t *testing.T) {
 		prepare func(*testbox)
 		ends    outcome.Outcome
 		word    reason.Code
-		text    string
 	}{
 		"no room": {func(b *testbox) {
 			b.manager.Fault.Refuse = func(op, _ string) error {
@@ -239,18 +239,18 @@ func TestDataThatCantBeKept(t *testing.T) {
 				}
 				return nil
 			}
-		}, outcome.Deferred, reason.NoSpace, "no space left"},
+		}, outcome.Deferred, reason.NoSpace},
 		"a file in its place": {func(b *testbox) {
 			b.must(os.Rename(b.root.Join(owned), b.root.Join(owned+"-old")))
 			b.must(os.WriteFile(b.root.Join(owned), nil, 0o644))
-		}, outcome.Deferred, reason.Data, `"/var/lib/edge" is not a folder`},
+		}, outcome.Deferred, reason.Data},
 		"others can change what is above it": {func(b *testbox) {
 			b.must(os.Chmod(b.root.Join("/var/lib"), 0o777))
-		}, outcome.Deferred, reason.Data, `other than root can write to "/var/lib"`},
+		}, outcome.Deferred, reason.Data},
 		"somebody else uses it": {func(b *testbox) {
 			b.must(os.WriteFile(b.root.Join("/etc/systemd/system/other.service"),
 				[]byte("[Service]\nStateDirectory=edge\n"), 0o644))
-		}, outcome.Refused, reason.ForeignFile, "because other.service uses it, too"},
+		}, outcome.Refused, reason.ForeignFile},
 		"another component keeps a folder in it": {func(b *testbox) {
 			other := record.State{Root: b.root, Name: "other"}
 			m := contract.Manifest{Component: "other", Version: "1", Platform: contract.Here(), Files: []contract.File{},
@@ -258,7 +258,7 @@ func TestDataThatCantBeKept(t *testing.T) {
 			b.must(os.MkdirAll(other.Set("1"), 0o755))
 			b.must(os.WriteFile(filepath.Join(other.Set("1"), contract.ManifestName), m.Encode(), 0o644))
 			b.must(os.Symlink("sets/1", other.Path(layout.Good)))
-		}, outcome.Refused, reason.ForeignFile, "because component other uses it, too"},
+		}, outcome.Refused, reason.ForeignFile},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -269,9 +269,7 @@ func TestDataThatCantBeKept(t *testing.T) {
 			if err := b.apply(); err == nil {
 				t.Error("it was applied")
 			}
-			if r := b.ended(two, row.ends, row.word); !strings.Contains(string(r.Reason), row.text) {
-				t.Errorf("the reason is %q, without %q", r.Reason, row.text)
-			}
+			golden.Wording(t, b.ended(two, row.ends, row.word).Reason)
 			b.runs("1")
 			for _, call := range b.manager.Calls() {
 				if strings.HasPrefix(call, "stop") || strings.HasPrefix(call, "restart") {

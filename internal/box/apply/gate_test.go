@@ -3,6 +3,7 @@ package apply
 import (
 	"context"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 	"sluice/test/recorder"
 )
 
@@ -32,12 +34,12 @@ func TestExecutable(t *testing.T) {
 	for name, c := range map[string]struct {
 		program string
 		exec    string
-		says    string
+		refused bool
 	}{
-		"what was signed": {string(self), "/opt/sluice/edge/current/bin/edge", ""},
-		"another program": {string(changed), "/opt/sluice/edge/current/bin/edge", "does not run the"},
-		"a script":        {"#!/bin/sh\n", "/opt/sluice/edge/current/bin/edge", ""}, // its interpreter runs
-		"not of the set":  {string(changed), "/bin/sleep", ""},
+		"what was signed": {string(self), "/opt/sluice/edge/current/bin/edge", false},
+		"another program": {string(changed), "/opt/sluice/edge/current/bin/edge", true},
+		"a script":        {"#!/bin/sh\n", "/opt/sluice/edge/current/bin/edge", false}, // its interpreter runs
+		"not of the set":  {string(changed), "/bin/sleep", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -49,9 +51,7 @@ func TestExecutable(t *testing.T) {
 			b.must(err)
 			j := &judge{roll: &roll{Applier: a}, build: build, proved: map[string]uint64{}}
 			err = j.executable(systemd.Unit{Name: "edge.service", Exec: c.exec, MainPID: os.Getpid(), MainStart: 1})
-			if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
-				t.Error(err)
-			}
+			golden.Refusal(t, err, c.refused, strconv.Itoa(os.Getpid()), "PID")
 		})
 	}
 }
@@ -77,11 +77,10 @@ func TestWrongAnswerHasItsLog(t *testing.T) {
 			}
 			_ = b.apply()
 			r := b.ended(two, outcome.RolledBack, word)
-			if said := b.state.Told(r).Reason; !strings.Contains(string(said), "not found") ||
-				strings.Contains(string(r.Reason), "log of") ||
-				!strings.Contains(string(said), "last lines of edge.service: log of edge.service") {
-				t.Errorf("it says %q", said)
+			if strings.Contains(string(r.Reason), "log of") {
+				t.Errorf("the record has the log: %q", r.Reason)
 			}
+			golden.Wording(t, b.state.Told(r).Reason)
 		})
 	}
 }
@@ -116,11 +115,10 @@ func TestFlapping(t *testing.T) {
 		lines string
 		probe bool // that only fails while the service is up
 		word  reason.Code
-		keeps string
 	}{
-		"in the soak":     {"cannot open db", false, reason.Soak, "cannot open db"},
-		"at the gate":     {"cannot open db", true, reason.Gate, "cannot open db"},
-		"it says nothing": {"", false, reason.Soak, "(it logged nothing)"},
+		"in the soak":     {"cannot open db", false, reason.Soak},
+		"at the gate":     {"cannot open db", true, reason.Gate},
+		"it says nothing": {"", false, reason.Soak},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -136,14 +134,12 @@ func TestFlapping(t *testing.T) {
 			a := b.applier()
 			a.Manager = &flapping{Manager: b.manager, lines: c.lines}
 			_ = a.Run(t.Context(), t.Context())
-			r := b.ended(two, outcome.RolledBack, c.word)
-			if !strings.Contains(string(r.Reason), "it ended with exit status 3") {
-				t.Error(r.Reason)
-			}
+			golden.Wording(t, b.ended(two, outcome.RolledBack, c.word).Reason)
 			kept, err := os.ReadFile(failed)
-			if !strings.Contains(string(kept), c.keeps) || strings.Contains(string(kept), "earlier") || err != nil {
+			if !strings.Contains(string(kept), c.lines) || strings.Contains(string(kept), "earlier") || err != nil {
 				t.Errorf("%s, %v", kept, err)
 			}
+			golden.Wording(t, kept)
 		})
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"crypto/ed25519"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
 	"sluice/internal/trust"
+	"sluice/test/golden"
 	"sluice/test/signed"
 )
 
@@ -73,10 +73,10 @@ func TestHearsItsStore(t *testing.T) {
 			}
 			r := b.ended(two, c.want, reason.Store)
 			b.runs("1")
-			if outcome.Terminal(r.Outcome, r.Reason.Code(), r.Attempt) ||
-				!strings.Contains(string(r.Reason), "store was unreachable") {
+			if outcome.Terminal(r.Outcome, r.Reason.Code(), r.Attempt) {
 				t.Errorf("%+v", r)
 			}
+			golden.Wording(t, r.Reason)
 			b.must(b.applier().Heal(t.Context(), false))
 			if b.woken() {
 				t.Error("heal has it tried again, though nothing says that the store is back")

@@ -11,6 +11,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 	"sluice/test/recorder"
 )
 
@@ -34,18 +35,18 @@ func TestJobsThatCantStart(t *testing.T) {
 		state, exec, file string // file is what is at exec; "" for nothing
 		mode              uint32
 		user, old         string // old: the tidy.service of the good build, if it had one
-		want              string // in the reason; "": it is applied
+		fails             bool
 	}{
 		"a program": {state: "loaded", exec: "/usr/bin/tidy", file: "\x7fELF", mode: 0o755},
 		"a script": {state: "loaded", exec: "/usr/bin/tidy", file: "#!/usr/bin/tidy-sh\n", mode: 0o755,
-			want: "needs it to run"},
-		"no program":         {state: "loaded", exec: "/usr/bin/tidy", want: `there is no "/usr/bin/tidy"`},
+			fails: true},
+		"no program":         {state: "loaded", exec: "/usr/bin/tidy", fails: true},
 		"none before either": {state: "loaded", exec: "/usr/bin/tidy", old: "same"},
 		"its own interpreter": {state: "loaded", exec: "/usr/bin/tidy", file: "#!/usr/bin/tidy\n", mode: 0o755,
-			want: "too many interpreters"},
-		"not executable":         {state: "loaded", exec: "/usr/bin/tidy", file: "x", mode: 0o644, want: "is not executable"},
-		"a unit that is no good": {state: "bad-setting", want: "its unit file is bad-setting"},
-		"no such user":           {state: "loaded", user: "nobody-here", want: `there is no user "nobody-here"`},
+			fails: true},
+		"not executable":         {state: "loaded", exec: "/usr/bin/tidy", file: "x", mode: 0o644, fails: true},
+		"a unit that is no good": {state: "bad-setting", fails: true},
+		"no such user":           {state: "loaded", user: "nobody-here", fails: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBox(t)
@@ -80,13 +81,11 @@ func TestJobsThatCantStart(t *testing.T) {
 			a := b.applier()
 			a.Manager = loads{b.manager, c.state, c.exec}
 			_ = a.Run(context.Background(), context.Background())
-			if c.want == "" {
+			if !c.fails {
 				b.ended(two, outcome.Applied, "")
 				return
 			}
-			if r := b.ended(two, outcome.RolledBack, reason.Gate); !strings.Contains(string(r.Reason), c.want) {
-				t.Errorf("the reason is %q, want %q in it", r.Reason, c.want)
-			}
+			golden.Wording(t, b.ended(two, outcome.RolledBack, reason.Gate).Reason)
 			b.runs("1")
 		})
 	}

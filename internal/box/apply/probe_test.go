@@ -15,6 +15,7 @@ import (
 	"sluice/internal/box/probe"
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/test/golden"
 )
 
 func TestProbes(t *testing.T) {
@@ -43,24 +44,22 @@ func TestProbes(t *testing.T) {
 	}()
 	for name, c := range map[string]struct {
 		probe contract.Probe
-		says  string
+		fails bool
 	}{
-		"nothing to say": {contract.Probe{HTTP: s.URL + "/204"}, ""},
-		"it leads away":  {contract.Probe{HTTP: s.URL + "/302"}, ""}, // as to a page for the login
-		"not found":      {contract.Probe{HTTP: s.URL + "/404"}, "status 404, which is an error"},
-		"broken":         {contract.Probe{HTTP: s.URL + "/500"}, "status 500, which is an error"},
-		"the status":     {contract.Probe{HTTP: s.URL, Status: 418}, ""},
-		"another status": {contract.Probe{HTTP: s.URL, Status: 200}, "status 418, not 200"},
-		"a port":         {contract.Probe{TCP: s.Listener.Addr().String()}, ""},
-		"a closed port":  {contract.Probe{TCP: "127.0.0.1:1"}, "refused"},
-		"nobody listens": {contract.Probe{HTTP: "http://127.0.0.1:1/"}, "refused"},
-		"not HTTP":       {contract.Probe{HTTP: "http://" + liar.Addr().String()}, "no status line"},
+		"nothing to say": {contract.Probe{HTTP: s.URL + "/204"}, false},
+		"it leads away":  {contract.Probe{HTTP: s.URL + "/302"}, false}, // as to a page for the login
+		"not found":      {contract.Probe{HTTP: s.URL + "/404"}, true},
+		"broken":         {contract.Probe{HTTP: s.URL + "/500"}, true},
+		"the status":     {contract.Probe{HTTP: s.URL, Status: 418}, false},
+		"another status": {contract.Probe{HTTP: s.URL, Status: 200}, true},
+		"a port":         {contract.Probe{TCP: s.Listener.Addr().String()}, false},
+		"a closed port":  {contract.Probe{TCP: "127.0.0.1:1"}, true},
+		"nobody listens": {contract.Probe{HTTP: "http://127.0.0.1:1/"}, true},
+		"not HTTP":       {contract.Probe{HTTP: "http://" + liar.Addr().String()}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := probe.Ask(context.Background(), c.probe, time.Minute) // a stall outlasts the second of a roll
-			if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
-				t.Error(err)
-			}
+			golden.Refusal(t, err, c.fails)
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 )
 
 // A printing manager has services and exec probes that all print one text. The probes fail.
@@ -72,9 +73,10 @@ func TestNoSecretInTheLogOfARepair(t *testing.T) {
 func TestNoSecretInTheOutputOfAProbe(t *testing.T) {
 	_, a := leaky(t)
 	err := a.exec(t.Context(), contract.Probe{Exec: []string{"check"}})
-	if err == nil || !strings.Contains(err.Error(), "exit status 1: old [secret], db [secret],") {
+	if err == nil || !strings.Contains(err.Error(), "old [secret], db [secret],") {
 		t.Error(err)
 	}
+	golden.Wording(t, err)
 }
 
 func TestNothingIsQuotedIfASecretCannotBeRead(t *testing.T) {

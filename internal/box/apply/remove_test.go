@@ -19,6 +19,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 )
 
 // refuse is what makes a component go: the owner of the box wants none.
@@ -99,9 +100,9 @@ func TestRemoval(t *testing.T) {
 	if err := b.removed(r); err != nil {
 		t.Error(err)
 	}
-	want := "kept: its data, in /var/lib/edge, /srv/edge; locally changed files, in /opt/sluice/edge/edited"
-	if string(r.Reason) != want || !exists(edited) {
-		t.Errorf("it says %q, not %q", r.Reason, want)
+	golden.Wording(t, r.Reason)
+	if !exists(edited) {
+		t.Error("what was changed by hand is gone")
 	}
 	after := b.files("/etc")
 	delete(before, b.state.Path(layout.ComponentConf))
@@ -216,10 +217,7 @@ func TestRemovalThatFails(t *testing.T) {
 	b.refuse()
 	a := b.applier()
 	a.Manager = stubborn{b.manager}
-	if err := a.Run(context.Background(), context.Background()); err == nil || !strings.Contains(err.Error(),
-		"does not stop") {
-		t.Error(err)
-	}
+	golden.Wording(t, a.Run(context.Background(), context.Background()))
 	if j := b.state.Brief(); j == nil || j.Phase != Removing {
 		t.Errorf("the journal says %+v", j)
 	}
@@ -299,9 +297,10 @@ func TestRemovalWithItsData(t *testing.T) {
 		}
 	}
 	r, _, err := record.Load[contract.Result](b.state, layout.Result)
-	if err != nil || r.Reason != "kept: its data, in /var/lib/shared, /var/lib/trap/data, /srv/edge" {
+	if err != nil || r.Reason.Code() != reason.Kept {
 		t.Errorf("%q, %v", r.Reason, err)
 	}
+	golden.Wording(t, r.Reason)
 }
 
 // upkeep asks for a look when a window has opened or a hold has ended.

@@ -12,6 +12,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 )
 
 // stageOwnUnit stages a release that shares no file with those of component edge.
@@ -44,16 +45,16 @@ func TestReplacing(t *testing.T) {
 		stage     func(rim *testbox) contract.Tuple
 		installed bool // rim runs an older release
 		held      bool // edge is
-		waitsFor  string
+		waits     bool
 	}{
-		"the same unit":                    {sameFile, false, false, "edge.service"},
-		"the same unit, in an update":      {sameFile, true, false, "edge.service"},
-		"the same unit, of one held":       {sameFile, false, true, "stopped updates"},
-		"the same port, in an update":      {samePort, true, false, "port"},
-		"the same port, of one held":       {samePort, false, true, "port"},
-		"perhaps a port":                   {nothingEvident, false, false, "its services"},
-		"no evidence against one held":     {nothingEvident, false, true, ""},
-		"no evidence against a mere build": {nothingEvident, true, false, ""},
+		"the same unit":                    {sameFile, false, false, true},
+		"the same unit, in an update":      {sameFile, true, false, true},
+		"the same unit, of one held":       {sameFile, false, true, true},
+		"the same port, in an update":      {samePort, true, false, true},
+		"the same port, of one held":       {samePort, false, true, true},
+		"perhaps a port":                   {nothingEvident, false, false, true},
+		"no evidence against one held":     {nothingEvident, false, true, false},
+		"no evidence against a mere build": {nothingEvident, true, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			edge := newBox(t)
@@ -70,14 +71,15 @@ func TestReplacing(t *testing.T) {
 			}
 			seven := c.stage(rim)
 			err := rim.apply()
-			if c.waitsFor == "" {
+			if !c.waits {
 				rim.ended(seven, outcome.Applied, "")
 				return
 			}
 			r := rim.ended(seven, outcome.Deferred, reason.Replacing)
-			if outcome.Exit(err) != outcome.ExitDeferred || !strings.Contains(string(r.Reason), c.waitsFor) {
-				t.Errorf("%v; it says %q", err, r.Reason)
+			if outcome.Exit(err) != outcome.ExitDeferred {
+				t.Error(err)
 			}
+			golden.Wording(t, r.Reason, address[strings.LastIndex(address, ":")+1:], "PORT")
 			if edge.woken() == c.held || rim.woken() {
 				t.Errorf("woken: edge %t, rim %t", edge.woken(), rim.woken())
 			}

@@ -18,6 +18,7 @@ import (
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
 	"sluice/test/fault"
+	"sluice/test/golden"
 	"sluice/test/recorder"
 )
 
@@ -57,10 +58,8 @@ func TestFragmentsThatFailOnTheWayBack(t *testing.T) {
 	}
 	b.manager.Fault.Refuse = nil
 	_ = b.apply()
-	if r := b.ended(two, outcome.RolledBack, reason.Gate); strings.Count(string(r.Reason),
-		"systemd-tmpfiles: exit status 73") != 1 {
-		t.Errorf("%q does not say once what failed on the way back", r.Reason)
-	}
+	// It says once what has failed on the way back.
+	golden.Wording(t, b.ended(two, outcome.RolledBack, reason.Gate).Reason)
 	if !slices.Contains(b.manager.Active(), "edge.service") {
 		t.Errorf("active: %v", b.manager.Active())
 	}
@@ -288,9 +287,10 @@ func TestDependencyThatIsDown(t *testing.T) {
 		b.must(intake.Raise(b.state.Path(layout.Staged)))
 	}
 	r := b.ended(two, outcome.RolledBack, reason.Dependency)
-	if r.Terminal(r.Config) || !strings.Contains(string(r.Reason), "srv-nfs.mount, which it requires, is inactive") {
+	if r.Terminal(r.Config) {
 		t.Errorf("%+v", r)
 	}
+	golden.Wording(t, r.Reason)
 	b.manager.OnStart = nil
 	b.must(b.apply())
 	b.ended(two, outcome.Applied, "")
@@ -307,10 +307,7 @@ func TestDropInOfTheOwner(t *testing.T) {
 	a := b.applier()
 	a.Manager = tampering{b.manager, func(u *systemd.Unit) { u.Exec = "/usr/bin/nice" }}
 	b.must(a.Run(context.Background(), context.Background()))
-	if r := b.ended(two, outcome.Applied, reason.Unproved); !strings.Contains(string(r.Reason),
-		"edge.service is started by") {
-		t.Errorf("%q", r.Reason)
-	}
+	golden.Wording(t, b.ended(two, outcome.Applied, reason.Unproved).Reason)
 }
 
 // Apply runs as an instance of a template that the pipeline ships: going back from a

@@ -18,6 +18,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 	"sluice/test/recorder"
 	"sluice/test/tree"
 )
@@ -95,12 +96,10 @@ func TestSelfUpdateIsOnTrial(t *testing.T) {
 // A pipeline that is broken does not become good.
 func TestSelfTestIsInTheGate(t *testing.T) {
 	for name, c := range map[string]struct {
-		out  systemd.Output
-		says string
+		out systemd.Output
 	}{
-		"says no": {systemd.Output{Status: 1, Text: "a gate that fails: apply reported success"},
-			"exit status 1: a gate that fails"},
-		"hangs": {systemd.Output{Status: -1, Ended: "it did not end in 1m30s"}, "did not end"},
+		"says no": {systemd.Output{Status: 1, Text: "a gate that fails: apply reported success"}},
+		"hangs":   {systemd.Output{Status: -1, Ended: "it did not end in 1m30s"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBoxOf(t, layout.Pipeline)
@@ -118,9 +117,7 @@ func TestSelfTestIsInTheGate(t *testing.T) {
 				return systemd.Output{Text: strings.Join(cmd.Argv, " ")}
 			}
 			_ = b.apply()
-			if r := b.ended(two, outcome.RolledBack, reason.Gate); !strings.Contains(string(r.Reason), c.says) {
-				t.Error(r.Reason)
-			}
+			golden.Verbatim(t, b.ended(two, outcome.RolledBack, reason.Gate).Reason)
 			b.runs("1")
 		})
 	}
@@ -193,9 +190,7 @@ func TestTrialThatTakesTooLong(t *testing.T) {
 		t.Errorf("good is %s; %v", b.link(layout.Good), b.manager.Calls())
 	}
 	b.must(b.applier().Recover(context.Background(), false))
-	if r := b.ended(two, outcome.RolledBack, reason.Gate); !strings.Contains(string(r.Reason), "within 1h") {
-		t.Error(r.Reason)
-	}
+	golden.Verbatim(t, b.ended(two, outcome.RolledBack, reason.Gate).Reason)
 	b.runs("1")
 	if version, err := b.oneBuild(); version != "1" || err != nil {
 		t.Errorf("%q, %v", version, err)
@@ -206,9 +201,9 @@ func TestTrialThatTakesTooLong(t *testing.T) {
 	// A prior that is damaged is not gone back to.
 	b.onTrial(trialLimit + time.Second)
 	b.must(os.WriteFile(filepath.Join(b.state.Set("1"), "bin/edge"), []byte("#!other"), 0o755))
-	if err := b.applier().Heal(context.Background(), false); err == nil ||
-		!strings.Contains(err.Error(), "is impossible") || b.state.Open() {
-		t.Error(err)
+	golden.Wording(t, b.applier().Heal(context.Background(), false))
+	if b.state.Open() {
+		t.Error("it has begun to go back")
 	}
 	b.runs("2")
 }
@@ -270,9 +265,9 @@ func TestTrialEndsInApply(t *testing.T) {
 		return nil
 	}
 	b.must(intake.Raise(b.state.Path(layout.Staged)))
-	if err := b.apply(); err == nil || !strings.Contains(err.Error(), "can't carry out a roll") ||
-		!exists(b.state.Path(layout.Trial)) {
-		t.Errorf("it can write nowhere: %v", err)
+	golden.Wording(t, b.apply())
+	if !exists(b.state.Path(layout.Trial)) {
+		t.Error("it can write nowhere, and its trial is over")
 	}
 	b.faults().Refuse = nil
 	b.must(intake.Raise(b.state.Path(layout.Staged)))

@@ -22,6 +22,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/test/cut"
 	"sluice/test/fault"
+	"sluice/test/golden"
 )
 
 var began = time.Date(2026, 12, 18, 4, 50, 0, 0, time.UTC)
@@ -240,41 +241,35 @@ func TestRefuses(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can make these")
 	}
-	for name, row := range map[string]struct {
-		make func(*shelf)
-		want string
-	}{
-		"a device": {func(s *shelf) { s.must(unix.Mknod(filepath.Join(s.at, "a/dev"), unix.S_IFCHR, 259)) },
-			`"a/dev": can't be copied: it is a device`},
-		"a mount": {func(s *shelf) {
+	for name, spoil := range map[string]func(*shelf){
+		"a device": func(s *shelf) { s.must(unix.Mknod(filepath.Join(s.at, "a/dev"), unix.S_IFCHR, 259)) },
+		"a mount": func(s *shelf) {
 			at := filepath.Join(s.at, "a")
 			s.must(unix.Mount("none", at, "tmpfs", 0, ""))
 			s.t.Cleanup(func() { _ = unix.Unmount(at, unix.MNT_DETACH) })
-		}, `"a": can't be copied: something is mounted there`},
-		"an immutable file": {func(s *shelf) {
+		},
+		"an immutable file": func(s *shelf) {
 			f, err := os.Open(filepath.Join(s.at, "a/f"))
 			s.must(err)
 			defer f.Close()
 			s.must(unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, unix.STATX_ATTR_IMMUTABLE))
-		}, `"a/f": can't be copied: it is immutable`},
-		"folders without end": {func(s *shelf) {
+		},
+		"folders without end": func(s *shelf) {
 			at := s.at
 			for range maxDepth {
 				at = filepath.Join(at, "d")
 			}
 			s.must(os.MkdirAll(at, 0o755))
-		}, "more than 200 levels of nested folders"},
-		"a file in its place": {func(s *shelf) {
+		},
+		"a file in its place": func(s *shelf) {
 			s.must(errors.Join(os.RemoveAll(s.at), os.WriteFile(s.at, nil, 0o644)))
-		}, `"/lib/hello" is not a folder`},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newShelf(t, "ext4")
 			s.write("a/f", "x")
-			row.make(s)
-			if err := s.Begin(context.Background()); err == nil || !strings.Contains(err.Error(), row.want) {
-				t.Errorf("%v; want %s", err, row.want)
-			}
+			spoil(s)
+			golden.Wording(t, s.Begin(context.Background()))
 			if inode(s.in(partial)) != 0 {
 				t.Error("a part of a copy was left")
 			}

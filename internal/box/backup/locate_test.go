@@ -10,6 +10,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
+	"sluice/test/golden"
 	"sluice/test/tree"
 )
 
@@ -46,7 +47,7 @@ func TestLocate(t *testing.T) {
 		tree     []string
 		declared string
 		copied   string
-		refusal  string
+		refused  bool
 	}{
 		"root's link": {tree: []string{"service /disk/b/shop", "/www/shop -> /disk/b/shop/"},
 			declared: "/www/shop", copied: "/disk/b/shop"},
@@ -74,21 +75,21 @@ func TestLocate(t *testing.T) {
 			declared: "/www/shop /www/shop/db", copied: "/www/shop"},
 
 		"a service's link": {tree: []string{"/disk/shop", "service /www/shop -> /disk/shop"},
-			declared: "/www/shop", refusal: `only a link that root owns is followed, and "/www/shop" belongs to uid`},
+			declared: "/www/shop", refused: true},
 		"root's link in a service's folder": {tree: []string{"/disk/db", "service /www/shop", "/www/shop/db -> /disk/db"},
-			declared: "/www/shop/db", refusal: `"/www/shop" belongs to uid`},
+			declared: "/www/shop/db", refused: true},
 		"a link out of a declared folder": {tree: []string{"/disk/db", "service /www/shop", "/www/shop/db -> ../../disk/db"},
-			declared: "/www/shop /www/shop/db/main", refusal: `it is behind a link out of "/www/shop"`},
+			declared: "/www/shop /www/shop/db/main", refused: true},
 		"root's link into a service's folder": {tree: []string{"service /disk/b", "/disk/b/shop",
 			"/www/shop -> /disk/b/shop"},
-			declared: "/www/shop", refusal: `"/disk/b" belongs to uid`},
+			declared: "/www/shop", refused: true},
 		"a disk that is not mounted": {tree: []string{"/disk", "/www/shop -> /disk/b/shop"},
-			declared: "/www/shop", refusal: "is its disk mounted?"},
+			declared: "/www/shop", refused: true},
 		"a link to Sluice's own": {tree: []string{"/opt/sluice/shop", "/www/shop -> /opt/sluice/shop"},
-			declared: "/www/shop", refusal: "a manifest could not list"},
+			declared: "/www/shop", refused: true},
 		"a link to the top": {tree: []string{"/disk", "/www/shop -> ../disk"},
-			declared: "/www/shop", refusal: "a manifest could not list"},
-		"a circle": {tree: []string{"/www/a -> b", "/www/b -> a"}, declared: "/www/a", refusal: "more than 40 links"},
+			declared: "/www/shop", refused: true},
+		"a circle": {tree: []string{"/www/a -> b", "/www/b -> a"}, declared: "/www/a", refused: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root, disk := layOut(t, row.tree...), &durable.Disk{}
@@ -103,9 +104,7 @@ func TestLocate(t *testing.T) {
 			if err == nil {
 				err = task.Run(t.Context(), root, disk)
 			}
-			if (err != nil) != (row.refusal != "") || err != nil && !strings.Contains(err.Error(), row.refusal) {
-				t.Fatalf("%v; want %q", err, row.refusal)
-			}
+			golden.Refusal(t, err, row.refused)
 			var copied []string
 			for _, f := range places.Folders {
 				if f.Inode() != 0 {
@@ -128,9 +127,7 @@ func TestLinkIsNotCopied(t *testing.T) {
 	s.must(f.Begin(t.Context()))
 	s.must(os.Symlink("/disk/shop", f.at))
 	for _, err := range []error{f.Complete(t.Context(), "1.0"), f.Begin(t.Context())} {
-		if err == nil || !strings.Contains(err.Error(), "it is a link") {
-			t.Error(err)
-		}
+		golden.Wording(t, err)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
+	"sluice/test/golden"
 	"sluice/test/tinyproxy"
 	"sluice/test/tree"
 )
@@ -72,8 +73,8 @@ func TestWrongProxyPassword(t *testing.T) {
 		"s3://fleet?region=eu-1&endpoint=http://" + server} {
 		root := layout.Root(tree.InMemory(t))
 		err := enroll(root, "box-1", d, nil)
-		if outcome.Exit(err) != outcome.ExitConfig || !strings.Contains(err.Error(), "refuses the user or the password") ||
-			strings.Contains(err.Error(), "wrong-secret") {
+		golden.Wording(t, err)
+		if outcome.Exit(err) != outcome.ExitConfig || strings.Contains(err.Error(), "wrong-secret") {
 			t.Errorf("%s: %v", d.Store, err)
 		}
 		if there(root.Path(layout.Etc, "")) {

@@ -11,6 +11,7 @@ import (
 
 	"sluice/internal/layout"
 	"sluice/test/fault"
+	"sluice/test/golden"
 	"sluice/test/tree"
 )
 
@@ -28,9 +29,7 @@ func TestOldSystemdIsRefused(t *testing.T) {
 	root := layout.Root(tree.InMemory(t))
 	installSystemd(t, root, 246)
 	err := enroll(root, "box-1", newDeployment(t), &fault.Points{})
-	if err == nil || !strings.Contains(err.Error(), "has systemd 246, and a box needs 247") {
-		t.Errorf("it says %v", err)
-	}
+	golden.Wording(t, err)
 	if entries, err := os.ReadDir(string(root)); err != nil || len(entries) != 1 {
 		t.Errorf("beside usr there is more: %v, %v", entries, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,6 +33,7 @@ import (
 	"sluice/internal/store"
 	"sluice/internal/trust"
 	"sluice/test/fault"
+	"sluice/test/golden"
 	"sluice/test/signed"
 )
 
@@ -317,7 +319,7 @@ func TestLongHeartbeat(t *testing.T) {
 			r.Reason.Code() != reason.Gate {
 			t.Errorf("%d components, %+v", len(beat.Components), r)
 		}
-		if !strings.Contains(b.log.String(), "only sees the first 64") {
+		if !regexp.MustCompile(fmt.Sprintf(`level=WARN.*\b%d\b`, contract.MaxComponents)).MatchString(b.log.String()) {
 			t.Errorf("it logs %s", b.log.String())
 		}
 	})
@@ -1033,27 +1035,29 @@ func TestPointerForRoot(t *testing.T) {
 // What `sluice box` shows of the store is what fetch finds, until it is over.
 func TestContact(t *testing.T) {
 	onBox(t, func(b *testbox) {
-		shows := func(trouble string, answered time.Time) {
+		shows := func(trouble bool, answered time.Time) {
 			t.Helper()
 			c := record.Optional[contract.Contact](b.state, layout.Contact)
-			if c == nil || trouble == "" && c.Trouble != "" || !strings.Contains(c.Trouble, trouble) ||
+			if c == nil || (c.Trouble != "") != trouble ||
 				answered.Sub(c.At.Time) < 0 || answered.Sub(c.At.Time) >= time.Minute+restful {
-				t.Errorf("%+v, want %q, last answered at %s", c, trouble, answered)
+				t.Errorf("%+v, want trouble: %t, last answered at %s", c, trouble, answered)
+			} else if trouble {
+				golden.Wording(t, c.Trouble)
 			}
 		}
 		defer b.watch()()
 		b.passes(time.Second)
-		shows("holds no deployment", time.Time{})
+		shows(true, time.Time{})
 		b.promote("1", 0)
 		b.passes(3 * time.Minute)
-		shows("", time.Now())
+		shows(false, time.Now())
 		folder, answered := strings.TrimPrefix(b.store.String(), "file://"), time.Now()
 		b.must(os.Rename(folder, folder+".moved"))
 		b.passes(3 * time.Minute)
-		shows("can't be used", answered)
+		shows(true, answered)
 		b.must(os.Rename(folder+".moved", folder))
 		b.passes(3 * time.Minute)
-		shows("", time.Now())
+		shows(false, time.Now())
 		b.must(os.WriteFile(filepath.Join(folder, contract.PointerKey("edge", "stable", 1)), []byte("{}"), 0o644))
 		_, err := store.PutBytes(context.Background(), b.store, contract.SerialKey, []byte("x"), store.Condition{})
 		b.must(err)

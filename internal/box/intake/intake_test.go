@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -74,7 +73,7 @@ func TestReadRejects(t *testing.T) {
 			})
 		}
 	}
-	if _, err := d.Read("plain", os.Getuid()+1, 100); err == nil || !strings.Contains(err.Error(), "belongs to uid") {
+	if _, err := d.Read("plain", os.Getuid()+1, 100); !errors.Is(err, ErrRejected) {
 		t.Errorf("another owner: %v", err)
 	}
 	if _, err := d.Read("none", os.Getuid(), 100); !errors.Is(err, fs.ErrNotExist) {

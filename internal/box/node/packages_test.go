@@ -1,8 +1,11 @@
 package node
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"sluice/test/golden"
 )
 
 // A service that went down while dpkg removed or replaced a package was stopped by that, and any other by a person.
@@ -22,12 +25,12 @@ func TestRemoval(t *testing.T) {
 `
 	for at, want := range map[string]string{
 		"03:00:00.9": "",
-		"03:00:01.2": "the removal of package redis-server",
-		"03:00:05":   "the removal of package redis-server",
-		"03:00:10.9": "the removal of package redis-server",
+		"03:00:01.2": "redis-server",
+		"03:00:05":   "redis-server",
+		"03:00:10.9": "redis-server",
 		"03:00:11":   "",
 		"03:00:22":   "", // a trigger stops nothing
-		"04:00:02":   "the upgrade of package nginx",
+		"04:00:02":   "nginx",
 		"05:00:01":   "", // it is not over yet: the next look can tell
 	} {
 		t.Run(at, func(t *testing.T) {
@@ -35,8 +38,12 @@ func TestRemoval(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := removal(log, moment); got != want {
-				t.Errorf("%q, want %q", got, want)
+			got := removal(log, moment)
+			if (got == "") != (want == "") || !strings.Contains(got, want) {
+				t.Errorf("%q, want package %q", got, want)
+			}
+			if got != "" {
+				golden.Verbatim(t, got)
 			}
 		})
 	}

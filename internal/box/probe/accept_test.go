@@ -1,13 +1,14 @@
 package probe
 
 import (
+	"fmt"
 	"io"
 	"net"
-	"strings"
 	"testing"
 	"time"
 
 	"sluice/internal/contract"
+	"sluice/test/golden"
 )
 
 // patience is for an answer that does not come. One that comes has a minute.
@@ -27,19 +28,19 @@ func TestAskRunning(t *testing.T) {
 	tcp := func(l net.Listener) contract.Probe { return contract.Probe{TCP: l.Addr().String()} }
 	http := func(l net.Listener) contract.Probe { return contract.Probe{HTTP: "http://" + l.Addr().String()} }
 	hangsUp := func(c net.Conn) { _, _ = io.Copy(io.Discard, c); c.Close() }
+	noAnswer := AskRunning(t.Context(), http(listen(t, "127.0.0.1:0")), patience)
+	golden.Verbatim(t, noAnswer)
 	for name, c := range map[string]struct {
 		probe  func(net.Listener) contract.Probe
 		serve  func(net.Conn) // nil: no connection is accepted
 		closed bool
-		says   string
+		fails  bool
 	}{
-		"it hangs up": {probe: tcp, serve: hangsUp},
-		"it greets":   {probe: tcp, serve: func(c net.Conn) { _, _ = io.WriteString(c, "220 example.com\r\n") }},
-		"it accepts nothing": {probe: tcp,
-			says: "the port is open, but no process has accepted the connection within 100ms"},
-		"it answers nothing":   {probe: http, says: "no answer within 100ms"},
-		"nobody listens":       {probe: tcp, closed: true, says: "connect: connection refused"},
-		"nobody listens, http": {probe: http, closed: true, says: "connect: connection refused"},
+		"it hangs up":          {probe: tcp, serve: hangsUp},
+		"it greets":            {probe: tcp, serve: func(c net.Conn) { _, _ = io.WriteString(c, "220 example.com\r\n") }},
+		"it accepts nothing":   {probe: tcp, fails: true},
+		"nobody listens":       {probe: tcp, closed: true, fails: true},
+		"nobody listens, http": {probe: http, closed: true, fails: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, within := listen(t, "127.0.0.1:0"), patience
@@ -56,13 +57,10 @@ func TestAskRunning(t *testing.T) {
 					}
 				}()
 			}
-			var says string
-			if err := AskRunning(t.Context(), c.probe(l), within); err != nil {
-				says = err.Error()
-			}
+			err := AskRunning(t.Context(), c.probe(l), within)
 			// On a very busy machine the connection itself may be late.
-			if says != c.says && !(within == patience && strings.HasPrefix(says, "no answer")) {
-				t.Errorf("%q, want %q", says, c.says)
+			if late := within == patience && fmt.Sprint(err) == fmt.Sprint(noAnswer); !late {
+				golden.Refusal(t, err, c.fails)
 			}
 		})
 	}

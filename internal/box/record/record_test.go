@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -82,9 +81,10 @@ func TestDamage(t *testing.T) {
 			if err := spoil(s.Path(layout.Seen)); err != nil {
 				t.Fatal(err)
 			}
-			var said []string
-			_, had, err := LoadOrQuarantine[contract.Seen](s, layout.Seen, func(err error) { said = append(said, err.Error()) })
-			if had || err != nil || len(said) != 1 || !strings.Contains(said[0], "is damaged") {
+			var said []error
+			_, had, err := LoadOrQuarantine[contract.Seen](s, layout.Seen, func(err error) { said = append(said, err) })
+			var damaged *DamagedError
+			if had || err != nil || len(said) != 1 || !errors.As(said[0], &damaged) {
 				t.Errorf("%t, %v, said %q", had, err, said)
 			}
 			if kept, _ := filepath.Glob(s.Path(layout.Seen) + ".damaged-*"); len(kept) != 1 {

@@ -16,6 +16,7 @@ import (
 	"sluice/internal/box/record"
 	"sluice/internal/layout"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 )
 
 const (
@@ -133,36 +134,26 @@ func TestFaults(t *testing.T) {
 		name, unit        string
 		state             systemd.Unit
 		backingOff, stuck bool
-		text              string
-		blocked           bool
+		fault, blocked    bool
 	}{
-		{name: "no program", unit: verify, state: exited(203), blocked: true,
-			text: "failed with result exit-code (status=203/EXEC)"},
-		{name: "no account", unit: pointer, state: noAccount, blocked: true,
-			text: "failed with result exit-code (status=217/USER)"},
-		{name: "no process", unit: verify, state: service("failed", "resources", 0, 0), blocked: true,
-			text: "failed with result resources"},
-		{name: "a crash before the marker", unit: verify, state: exited(2), backingOff: true, blocked: true,
-			text: "failed with result exit-code (status=2)"},
-		{name: "a refusal", unit: verify, state: exited(1), text: "failed with result exit-code (status=1/FAILURE)"},
-		{name: "killed at work", unit: verify, state: killed, text: "failed with result signal (signal=SIGKILL)"},
-		{name: "repair can't write", unit: repair, state: exited(1), blocked: true,
-			text: "failed with result exit-code (status=1/FAILURE)"},
-		{name: "a wrong setting", unit: repair, state: exited(78), text: "failed with result exit-code (status=78/CONFIG)"},
-		{name: "heal is killed", unit: heal, state: killed, blocked: true,
-			text: "failed with result signal (signal=SIGKILL)"},
-		{name: "recovery fails", unit: "sluice-recover@web.service", state: exited(1),
-			text: "failed with result exit-code (status=1/FAILURE)"},
-		{name: "upkeep crashes", unit: "sluice-upkeep.service", state: restarting, blocked: true,
-			text: "failed with result exit-code (status=2)"},
-		{name: "masked", unit: repair, state: systemd.Unit{LoadState: "masked"}, blocked: true, text: "is masked"},
-		{name: "a stopped path", unit: "sluice-apply@web.path", blocked: true, text: "is inactive (dead)",
+		{name: "no program", unit: verify, state: exited(203), fault: true, blocked: true},
+		{name: "no account", unit: pointer, state: noAccount, fault: true, blocked: true},
+		{name: "no process", unit: verify, state: service("failed", "resources", 0, 0), fault: true, blocked: true},
+		{name: "a crash before the marker", unit: verify, state: exited(2), backingOff: true, fault: true, blocked: true},
+		{name: "a refusal", unit: verify, state: exited(1), fault: true},
+		{name: "killed at work", unit: verify, state: killed, fault: true},
+		{name: "repair can't write", unit: repair, state: exited(1), fault: true, blocked: true},
+		{name: "a wrong setting", unit: repair, state: exited(78), fault: true},
+		{name: "heal is killed", unit: heal, state: killed, fault: true, blocked: true},
+		{name: "recovery fails", unit: "sluice-recover@web.service", state: exited(1), fault: true},
+		{name: "upkeep crashes", unit: "sluice-upkeep.service", state: restarting, fault: true, blocked: true},
+		{name: "masked", unit: repair, state: systemd.Unit{LoadState: "masked"}, fault: true, blocked: true},
+		{name: "a stopped path", unit: "sluice-apply@web.path", fault: true, blocked: true,
 			state: systemd.Unit{LoadState: "loaded", ActiveState: "inactive", SubState: "dead"}},
 		{name: "a daemon that waits for the boot", unit: "sluice-upkeep.service",
 			state: systemd.Unit{LoadState: "loaded", ActiveState: "inactive", HasJob: true}},
 		{name: "deferred, and nobody waits", unit: pointer, state: noStore},
-		{name: "deferred, and fetch waits", unit: pointer, state: noStore, stuck: true,
-			text: "deferred its work (status=69/UNAVAILABLE)"},
+		{name: "deferred, and fetch waits", unit: pointer, state: noStore, stuck: true, fault: true},
 		{name: "not of the pipeline", unit: "sluice-door.service", state: killed},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -177,13 +168,14 @@ func TestFaults(t *testing.T) {
 				}
 				first := checkAgain(t, root, m, record.SelfCheck{})
 				got := checkAgain(t, root, m, first).Faults
-				if c.text == "" && len(got) == 0 {
+				if !c.fault && len(got) == 0 {
 					return
 				}
-				if len(got) != 1 || got[0].Unit != c.unit || got[0].Text != c.text || got[0].Confirmed != c.blocked ||
+				if !c.fault || len(got) != 1 || got[0].Unit != c.unit || got[0].Confirmed != c.blocked ||
 					first.Faults[0].Confirmed {
-					t.Errorf("first %+v, then %+v", first.Faults, got)
+					t.Fatalf("first %+v, then %+v", first.Faults, got)
 				}
+				golden.Verbatim(t, got[0].Text)
 			})
 		})
 	}

@@ -25,6 +25,7 @@ import (
 	"sluice/internal/reason"
 	"sluice/internal/trust"
 	"sluice/test/fault"
+	"sluice/test/golden"
 	"sluice/test/signed"
 	"sluice/test/tree"
 )
@@ -677,10 +678,11 @@ func TestTrustExpires(t *testing.T) {
 	b.now, b.built = real, real.Add(-30*day)
 	b.must(os.WriteFile(b.root.TrustFile("edge", 1), b.document(1, at(-20*day), at(-day)), 0o644))
 	b.promote("1", nil)
-	if err := b.stage(nil); b.ends() != reason.Expired || !strings.Contains(err.Error(), "trust document 1 expired") ||
-		b.staged() != "" {
+	err := b.stage(nil)
+	if b.ends() != reason.Expired || b.staged() != "" {
 		t.Errorf("%v", err)
 	}
+	golden.Wording(t, err)
 	// One in the middle of a chain may have expired: it is only a step.
 	b.steps = map[int][]byte{2: b.document(2, at(-10*day), at(-5*day)), 3: b.document(3, at(-day), at(30*day))}
 	if err := b.stage(nil); err != nil || b.staged() != "1" {

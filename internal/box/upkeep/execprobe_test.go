@@ -1,10 +1,10 @@
 package upkeep
 
 import (
-	"strings"
 	"testing"
 
 	"sluice/internal/contract"
+	"sluice/test/golden"
 )
 
 // The prober can't read secrets, so it can't take them out of what a probe has got from its service.
@@ -15,7 +15,5 @@ func TestNoOutputOfAProbeIfTheBuildHasSecrets(t *testing.T) {
 		m.Values = map[string]contract.Value{"DB": {Secret: true}}
 	})
 	b.pass(untilFault)
-	if ref := b.tells(contract.NodeDown); !strings.HasSuffix(ref.Text, "exit status 4") {
-		t.Errorf("%+v", ref)
-	}
+	golden.Wording(t, b.tells(contract.NodeDown).Text)
 }

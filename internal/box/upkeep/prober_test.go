@@ -25,6 +25,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/systemd"
+	"sluice/test/golden"
 	"sluice/test/recorder"
 )
 
@@ -451,17 +452,16 @@ func TestRunExecProbe(t *testing.T) {
 	for name, c := range map[string]struct {
 		script string
 		within time.Duration
-		says   string
+		fails  bool
 	}{
-		"it can't speak for the prober": {`test -z "$NOTIFY_SOCKET"`, time.Minute, ""},
-		"it hangs":                      {"exec sleep 600", time.Second, "it did not end in 1s"},
-		"it dies":                       {"kill -9 $$", time.Minute, "it was killed"},
-		"it floods":                     {"yes | head -c 100000; exit 1", time.Minute, "exit status 1: y y"},
+		"it can't speak for the prober": {`test -z "$NOTIFY_SOCKET"`, time.Minute, false},
+		"it hangs":                      {"exec sleep 600", time.Second, true},
+		"it dies":                       {"kill -9 $$", time.Minute, true},
+		"it floods":                     {"yes | head -c 100000; exit 1", time.Minute, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := runExecProbe(t.Context(), "/bin", []string{"sh", "-c", c.script}, c.within, probe.ExecOutput)
-			if (err == nil) != (c.says == "") || err != nil && (!strings.Contains(err.Error(), c.says) ||
-				len(err.Error()) > 2<<10) {
+			if golden.Refusal(t, err, c.fails); err != nil && len(err.Error()) > 2<<10 {
 				t.Error(err)
 			}
 		})
