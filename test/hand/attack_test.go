@@ -118,10 +118,12 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		w.await("the pointer to expire", func() bool { return time.Now().After(p.Payload.ExpiresAt.Time) })
 		w.promote(w.bundle("3", script("3")), "-expires", "36h")
 		w.step("fetch once", 0, "") // publishes
-		if status, out := run(w.t, "sluice", "status", "-store", w.store.String(), "-check"); status != 1 ||
-			!strings.Contains(out, "the pointer of edge on stable expires in") {
-			w.t.Errorf("status: exit status %d: %s", status, out)
+		status, _, warning := runApart(w.t, homes(w.t), "status", "-store", w.store.String(), "-check", "-json")
+		if status != 1 {
+			w.t.Errorf("status: exit status %d: %s", status, warning)
 		}
+		warning, _, _ = strings.Cut(warning, "\n")
+		tells(w.t, warning)
 		m.answers(on(pointerKey, with(frozen)))
 		w.step("fetch once", 0, "")
 		w.step("verify", 0, "")
@@ -143,12 +145,10 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		w.put(contract.TrustKey(2), trust.Sign(contract.TrustLadder, doc.Encode(), w.key).Encode())
 		w.step("fetch once", 0, "")
 		w.step("verify", 0, "")
-		w.step("stage", 69, "trust document 2 expired")
+		tells(w.t, lastLine(w.step("stage", 69, string(reason.Expired))))
 		w.holds("1")
-		if status, out := run(w.t, "sluice", "rollback", "edge", "-store", w.store.String(), "-key", w.own()+".key",
-			"-yes"); status != 78 || !strings.Contains(out, "trust document 2 expired") {
-			w.t.Errorf("a promote that no box would take: exit status %d: %s", status, out)
-		}
+		// No box would take this promote.
+		tells(w.t, w.ends("rollback edge -yes -store "+w.store.String()+" -key "+w.own()+".key", 78))
 		w.step("fetch once", 0, "") // goes on telling
 		w.trustIs([]string{w.own()}, []string{w.own()}, []string{"threshold", "1", "-expires", "0"})
 		// A refresh is no promote; the box takes up what it waited for.
@@ -157,10 +157,7 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		if r := w.result(); r.Outcome != outcome.Applied || !r.PromotedAt.Equal(last.PromotedAt.Time) || r.Version != "4" {
 			w.t.Errorf("%+v", r)
 		}
-		if out := w.ok("sluice", "refresh", "-store", w.store.String(), "-key", w.own()+".key"); strings.Count(out,
-			"expires at") != 1 || !strings.Contains(out, "edge 4 on stable") {
-			w.t.Error(out)
-		}
+		tells(w.t, w.ok("sluice", "refresh", "-store", w.store.String(), "-key", w.own()+".key"))
 		before := w.result()
 		w.roll()
 		if r := w.result(); !reflect.DeepEqual(r, before) {
@@ -210,7 +207,7 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 			<-r.Context().Done() // not one byte: less than the slowest that is put up with
 			close(gone)
 		}))
-		w.step("fetch once", 69, "the body came slower than")
+		tells(w.t, lastLine(w.step("fetch once", 69, string(reason.Store))))
 		<-gone
 		m.answers(nil)
 		return "1"
@@ -266,8 +263,8 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		doc := trust.NewDocument(contract.At(time.Now()), other.Public().(ed25519.PublicKey))
 		doc.Payload.Number = 2
 		m.answers(on("/control/trust/2.json", with(trust.Sign(contract.TrustLadder, doc.Encode(), other).Encode())))
-		w.step("fetch once", 1, "trust document 2: "+string(reason.BadSignature))
-		w.step("stage", 1, "trust document 2: "+string(reason.BadSignature))
+		tells(w.t, lastLine(w.step("fetch once", 1, string(reason.BadSignature))))
+		tells(w.t, lastLine(w.step("stage", 1, string(reason.BadSignature))))
 		return "1"
 	},
 	"wrong software": func(w *world, m *mallory) (runs string) {
@@ -354,8 +351,8 @@ var attacks = map[string]func(w *world, m *mallory) (runs string){
 		doc := trust.NewDocument(contract.At(time.Now()), stolen.Public().(ed25519.PublicKey))
 		doc.Payload.Number = 3
 		m.answers(on("/control/trust/3.json", with(trust.Sign(contract.TrustLadder, doc.Encode(), stolen).Encode())))
-		w.step("fetch once", 1, "trust document 3: "+string(reason.BadSignature))
-		w.step("stage", 1, "trust document 3: "+string(reason.BadSignature))
+		tells(w.t, lastLine(w.step("fetch once", 1, string(reason.BadSignature))))
+		tells(w.t, lastLine(w.step("stage", 1, string(reason.BadSignature))))
 		m.answers(nil)
 		w.must(os.Remove(w.state().Path(layout.Hint)))
 		w.ok("sluice", "update", "-store", w.store.String(), "-key", alice+".key", "-key", bob+".key", "-file",

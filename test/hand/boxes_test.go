@@ -2,11 +2,13 @@ package hand
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/operator/status"
 )
 
 // A name belongs to the box that an operator has accepted: neither another machine with the
@@ -15,37 +17,26 @@ func TestANameBelongsToOneBox(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.step("fetch once", 0, "")
-	status := func(says ...string) {
+	shows := func(state status.State, isNew bool) status.Row {
 		t.Helper()
-		out := w.ok("sluice", "status")
-		for _, s := range says {
-			if !strings.Contains(out, s) {
-				t.Errorf("status does not say %q: %s", s, out)
-			}
+		rows := w.rows()
+		at := slices.IndexFunc(rows, func(r status.Row) bool { return r.State == state && r.New == isNew })
+		if at < 0 {
+			t.Fatalf("no row is %s: %+v", state, rows)
 		}
+		return rows[at]
 	}
-	status("nobody has accepted yet: 1")
-	if exit, out := run(t, "sluice", "trust", "accept"); exit != 2 || !strings.Contains(out, "only a person can tell") {
-		t.Errorf("a timer accepts boxes: exit status %d: %s", exit, out)
-	}
-	accept := func() {
-		t.Helper()
-		p := terminal(t, homes(t), "sluice", "trust", "accept")
-		p.reads("do you know each of these boxes?")
-		p.types("y\n")
-		if exit, out := p.ends(); exit != 0 || !strings.Contains(out, "Boxes accepted: 1") {
-			t.Errorf("exit status %d: %s", exit, out)
-		}
-	}
-	accept()
+	shows(status.Current, true)
+	tells(t, besideTable(w.ok("sluice", "status")))
+	tells(t, w.ends("trust accept", 2)) // no timer accepts boxes
+	tells(t, w.accepts())
 
 	// One that says it is of another kind now is not accepted among others: it would get the secrets of that.
 	w.ok("sluice", "set", "-channel", "vault", "-new", "edge=stable", "-yes")
 	own := filepath.Join(homes(t), "sluice", w.name, "deployment.json")
-	out := w.ok("sluice", "enroll", own, "-root", string(w.root), "-label", "box-1", "-channel", "vault")
-	if strings.Contains(out, "remove it") {
-		t.Errorf("the operator is told to remove what he needs: %s", out)
-	}
+	// The operator needs this file, and is not told to remove it.
+	advice := w.ok("sluice", "enroll", own, "-root", string(w.root), "-label", "box-1", "-channel", "vault")
+	tells(t, advice)
 	w.step("fetch once", 0, "")
 	if exit, out := run(t, "sluice", "trust", "accept"); exit != 0 || !strings.Contains(out, "trust accept box-1'") {
 		t.Errorf("another kind: exit status %d: %s", exit, out)
@@ -58,16 +49,14 @@ func TestANameBelongsToOneBox(t *testing.T) {
 		t.Errorf("another machine gets the name: exit status %d: %s", exit, out)
 	}
 	w.report(contract.Heartbeat{Label: "box-1"})
-	status("unreadable", "the key of box box-1 has not signed it")
+	tells(t, string(shows(status.Unreadable, false).Reason))
 
 	w.ok("sluice", "forget", "box-1", "-yes")
-	if exit, out := run(t, "sluice", "forget", "box-1", "-yes"); exit != 2 || !strings.Contains(out, "there is no box") {
-		t.Errorf("forgotten twice: exit status %d: %s", exit, out)
-	}
+	tells(t, w.ends("forget box-1 -yes", 2))
 	w.ok("sluice", enroll...)
-	accept()
+	w.accepts()
 	other.step("fetch once", 0, "")
-	status("current")
+	shows(status.Current, false)
 	w.step("fetch once", 0, "") // the machine that was forgotten is still there
-	status("unreadable", "the key of box box-1 has not signed it")
+	tells(t, string(shows(status.Unreadable, false).Reason))
 }

@@ -103,7 +103,7 @@ func TestConsole(t *testing.T) {
 		t.Errorf("exit status %d: %s\nand not\n%s", status, out, here)
 	}
 	if status, out := runAt(t, ann, "sluice", "history", "-deployment", "all"); status != 0 ||
-		!strings.Contains(out, "Deployment "+w.name+":") {
+		!strings.Contains(out, " "+w.name+":") {
 		t.Errorf("all deployments: exit status %d: %s", status, out)
 	}
 	p := terminal(t, ann, "sluice", "update", "-file", two)
@@ -111,7 +111,7 @@ func TestConsole(t *testing.T) {
 		t.Fatal(p.ends())
 	}
 	p.types("y\r")
-	if status, out := p.ends(); status != 0 || !strings.Contains(out, "edge is 2 on stable") {
+	if status, out := p.ends(); status != 0 || w.promoted() != "2" {
 		t.Errorf("exit status %d: %s", status, out)
 	}
 	if out := w.ok("sluice", "history", "edge", "-deployment", w.name); !strings.Contains(out, " ann\n") {
@@ -126,34 +126,40 @@ func TestConsole(t *testing.T) {
 		home   string
 		args   string
 		status int
-		says   string
 	}{
-		"a viewer looks":                  {eve, "status", 0, "No box has reported yet"},
-		"a viewer promotes":               {eve, "update -file " + two + " -yes", 77, "eve is viewer here"},
-		"an upload that would be refused": {ann, "update -file " + w.dir + "/none -key x", 77, "-key is decided"},
-		"what is no bundle":               {ann, "update -file " + w.own() + ".key", 2, `"key.key" is no bundle`},
-		"an owner forgets herself":        {ann, "forget ann -yes", 1, "another owner must do this"},
-		"an owner forgets somebody":       {ann, "forget eve", 2, "forget eve, who is viewer at the console? There is no"},
-		"a viewer rolls back":             {eve, "rollback edge -yes", 77, "eve is viewer here"},
-		"a build server does its work":    {ci, "update edge -file " + two + " -channel canary -yes", 0, "2 on canary"},
-		"a build server on another":       {ci, "update edge -file " + two + " -yes", 77, "may promote"},
-		"a build server without a name":   {ci, "update -file " + two + " -channel canary -yes", 0, "2 on canary"},
-		"a build server for another": {ci, "update -file " + w.dir + "/sluice.tar.zst -channel canary -yes", 78,
-			"may promote only"},
-		"a build server rolls back":       {ci, "rollback edge -channel canary -yes", 77, "ci is build here"},
-		"an owner brings his own key":     {ann, "rollback edge -key " + w.own() + ".key -yes", 77, "-key is decided"},
-		"an owner runs a command":         {ann, "status -watch -exec id", 77, "-exec is decided on the console"},
-		"an owner changes who is trusted": {ann, "trust threshold 2 -family trust", 2, "has the keys"},
-		"a mistake":                       {ann, "rollback egde -yes", 2, "did you mean"},
-		"an owner lets somebody else in":  {ann, "token bob -role viewer", 0, "join " + d.url + "/" + w.name},
-		"a viewer lets somebody else in":  {eve, "token bob -role owner", 77, "eve is viewer here"},
+		"a viewer looks":                  {eve, "status", 0},
+		"a viewer promotes":               {eve, "update -file " + two + " -yes", 77},
+		"an upload that would be refused": {ann, "update -file " + w.dir + "/none -key x", 77},
+		"what is no bundle":               {ann, "update -file " + w.own() + ".key", 2},
+		"an owner forgets herself":        {ann, "forget ann -yes", 1},
+		"an owner forgets somebody":       {ann, "forget eve", 2},
+		"a viewer rolls back":             {eve, "rollback edge -yes", 77},
+		"a build server does its work":    {ci, "update edge -file " + two + " -channel canary -yes", 0},
+		"a build server on another":       {ci, "update edge -file " + two + " -yes", 77},
+		"a build server without a name":   {ci, "update -file " + two + " -channel canary -yes", 0},
+		"a build server for another":      {ci, "update -file " + w.dir + "/sluice.tar.zst -channel canary -yes", 78},
+		"a build server rolls back":       {ci, "rollback edge -channel canary -yes", 77},
+		"an owner brings his own key":     {ann, "rollback edge -key " + w.own() + ".key -yes", 77},
+		"an owner runs a command":         {ann, "status -watch -exec id", 77},
+		"an owner changes who is trusted": {ann, "trust threshold 2 -family trust", 2},
+		"a mistake":                       {ann, "rollback egde -yes", 2},
+		"a viewer lets somebody else in":  {eve, "token bob -role owner", 77},
 	} {
 		t.Run(name, func(t *testing.T) {
-			status, out := runAt(t, c.home, "sluice", strings.Fields(c.args)...)
-			if status != c.status || !strings.Contains(out, c.says) {
-				t.Errorf("exit status %d: %s", status, out)
+			// Through a console, the two outputs come in any order.
+			status, said, stderr := runApart(t, c.home, strings.Fields(c.args)...)
+			if status != c.status {
+				t.Errorf("exit status %d: %s%s", status, said, stderr)
 			}
+			if status != 0 {
+				said = stderr
+			}
+			tells(t, lastLine(said))
 		})
+	}
+	if status, out := runAt(t, ann, "sluice", "token", "bob", "-role", "viewer"); status != 0 ||
+		!strings.Contains(out, "join "+d.url+"/"+w.name) {
+		t.Errorf("an owner lets somebody else in: exit status %d: %s", status, out)
 	}
 
 	// A bundle for a platform that no box has is a matter for the command, as on the console itself.
@@ -163,18 +169,22 @@ func TestConsole(t *testing.T) {
 	file := filepath.Join(w.dir, "foreign.tar.zst")
 	w.must(os.WriteFile(file, foreign, 0o600))
 	_, here = run(t, "sluice", "update", "-plan", "-file", file, "-deployment", w.name)
-	if _, out := runAt(t, ann, "sluice", "update", "-plan", "-file", file); out != here ||
-		!strings.Contains(out, "no bundle box-1") {
+	if _, out := runAt(t, ann, "sluice", "update", "-plan", "-file", file); out != here {
 		t.Errorf("%s\nand not\n%s", out, here)
 	}
+	tells(t, here)
 
 	w.report(contract.Heartbeat{Label: "eve"}) // a box can have the name of a person
-	if out := w.ok("sluice", "forget", "eve", "-deployment", w.name, "-yes"); !strings.Contains(out, "eve is forgotten") {
-		t.Errorf("the box of this name stays: %s", out)
+	var forgotten struct{ Box, User bool }
+	status, _ := w.decode(&forgotten, "forget", "eve", "-deployment", w.name, "-yes", "-json")
+	if status != 0 || !forgotten.Box || !forgotten.User {
+		t.Errorf("exit status %d, forgotten: %+v", status, forgotten)
 	}
-	if status, out := runAt(t, eve, "sluice", "status"); status != 1 || !strings.Contains(out, "is not valid here") {
+	status, out := runAt(t, eve, "sluice", "status")
+	if status != 1 {
 		t.Errorf("exit status %d: %s", status, out)
 	}
+	tells(t, out)
 }
 
 // Whoever joins has his token, and an address that he may have mistyped, or copied from his browser. Another deployment
@@ -187,20 +197,20 @@ func TestJoinConsole(t *testing.T) {
 	file := filepath.Join(w.dir, "ann.token")
 	address, other := strings.TrimPrefix(d.url, "https://"), strings.Replace(d.url, "127.0.0.1", "localhost", 1)
 	for name, c := range map[string]struct {
-		home, args, says string
+		home, args string
+		joins      bool
 	}{
-		"without https":             {"new", address + "/" + w.name, "The address of a console begins with https://"},
-		"with http":                 {"new", "http://" + address, "is like https://"},
-		"without a port":            {"new", "https://127.0.0.1/" + w.name, "try https://127.0.0.1:8444/" + w.name},
-		"without the authority":     {"new", d.url + "/" + w.name, "give its certificate with -ca"},
-		"with a wrong name":         {"new", d.url + "/defualt -ca " + d.ca, `Is "defualt" the name`},
-		"with a page's address":     {"page", d.url + "/" + w.name + "/history?of=edge -ca " + d.ca, "You work with"},
-		"with no token":             {"new", d.url + " -token-file /dev/null", "this is no token"},
-		"with nothing piped in":     {"new", d.url + " -token-file=", "nothing was given"},
-		"a second one of this name": {home, other + "/" + w.name, "give this one another name"},
-		"a file of this name": {home, filepath.Join(w.dir, "deployment.json") + " -deployment " + w.name,
-			"give this one another name"},
-		"again, with a new token": {home, d.url + "/" + w.name + " -ca " + d.ca, "You work with"},
+		"without https":             {"new", address + "/" + w.name, false},
+		"with http":                 {"new", "http://" + address, false},
+		"without a port":            {"new", "https://127.0.0.1/" + w.name, false},
+		"without the authority":     {"new", d.url + "/" + w.name, false},
+		"with a wrong name":         {"new", d.url + "/defualt -ca " + d.ca, false},
+		"with a page's address":     {"page", d.url + "/" + w.name + "/history?of=edge -ca " + d.ca, true},
+		"with no token":             {"new", d.url + " -token-file /dev/null", false},
+		"with nothing piped in":     {"new", d.url + " -token-file=", false},
+		"a second one of this name": {home, other + "/" + w.name, false},
+		"a file of this name":       {home, filepath.Join(w.dir, "deployment.json") + " -deployment " + w.name, false},
+		"again, with a new token":   {home, d.url + "/" + w.name + " -ca " + d.ca, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			at := c.home
@@ -209,9 +219,10 @@ func TestJoinConsole(t *testing.T) {
 			}
 			args := append([]string{"join", "-token-file", file}, strings.Fields(c.args)...)
 			status, out := runAt(t, at, "sluice", args...)
-			if !strings.Contains(out, c.says) || (status == 0) != strings.HasPrefix(c.says, "You work") {
+			if (status == 0) != c.joins {
 				t.Errorf("exit status %d: %s", status, out)
 			}
+			tells(t, out)
 		})
 	}
 	if status, out := runAt(t, home, "sluice", "status"); status != 0 {
@@ -313,11 +324,11 @@ func TestConsoleIsKilled(t *testing.T) {
 			bell := string(w.raw(contract.SerialKey))
 			d.start()
 			<-ended
-			if status != 1 || !strings.Contains(out, "Run it again: that is safe") || strings.Contains(out, "rollback") {
+			if status != 1 || strings.Contains(out, "rollback") {
 				t.Errorf("exit status %d: %s", status, out)
 			}
-			if status, out := runAt(t, ann, "sluice", "update", "edge", "-yes"); status != 0 ||
-				!strings.Contains(out, "edge is "+version+" on stable") {
+			tells(t, afterLast(out, ". ")) // how it hears of the end depends on timing
+			if status, out := runAt(t, ann, "sluice", "update", "edge", "-yes"); status != 0 {
 				t.Errorf("again: exit status %d: %s", status, out)
 			}
 			p, err := contract.Spoken.DecodePointer(mustPayload(w, w.raw(pointerKey)))

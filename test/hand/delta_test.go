@@ -14,6 +14,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // A box downloads what has changed, and no more. If that is no use, the whole bundle comes instead.
@@ -94,21 +95,21 @@ func TestDelta(t *testing.T) {
 	a = big("4")
 	w.must(os.WriteFile(filepath.Join(w.state().Set("3"), "share/data"), []byte("damaged"), 0o644))
 	w.step("fetch once", 0, "")
-	w.step("verify", outcome.ExitDeferred, "the whole bundle is needed")
+	tells(t, w.step("verify", outcome.ExitDeferred, string(reason.DigestMismatch)))
 	w.step("fetch once", 0, "")
 	if n := brought(); n != a.Deltas[0].Size+a.Size {
 		t.Errorf("%d bytes were downloaded, and not the delta and then the bundle", n)
 	}
-	w.step("verify", 0, "verified")
+	w.step("verify", 0, "")
+	if _, err := os.Stat(filepath.Join(w.root.Tree("edge", "4"), "share/data")); err != nil {
+		t.Errorf("the bundle is not verified: %v", err)
+	}
 
 	// A release has nothing in common with what the box runs.
 	noise := make([]byte, 1<<20)
 	_, _ = rand.Read(noise)
 	w.write("edge-5/share/noise", string(noise), 0o644)
-	said := w.ok("sluice", "update", "-yes", "-file", w.bundle("5", script("5")))
-	if !strings.Contains(said, "Boxes on 3 download the whole bundle of edge 5: a delta would be") {
-		t.Errorf("the operator is not told why there is no delta:\n%s", said)
-	}
+	tells(t, w.ok("sluice", "update", "-yes", "-file", w.bundle("5", script("5"))))
 }
 
 func TestDeltaByHand(t *testing.T) {
@@ -122,7 +123,6 @@ func TestDeltaByHand(t *testing.T) {
 	if got, err := os.ReadFile(out); string(got) != string(want) {
 		t.Errorf("it makes another file: %v", err)
 	}
-	if info := w.ok("sluice", "delta", "info", delta); !strings.Contains(info, "what is copied from where") {
-		t.Error(info)
-	}
+	// The sizes depend on the programs of this machine.
+	tells(t, regexp.MustCompile(`(?m)^[\d,]+`).ReplaceAllString(w.ok("sluice", "delta", "info", delta), "N"))
 }

@@ -1,13 +1,15 @@
 package hand
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
+	"sluice/internal/operator/notify"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // A release that a box refuses and that is rolled back between two looks is told, from what the box really reports.
@@ -41,12 +43,18 @@ func TestAFailureBetweenTwoLooksIsTold(t *testing.T) {
 	w.pipeline()
 	w.step("fetch once", 0, "")
 
-	events := look()
-	told := regexp.MustCompile(`"text": "edge 2 on channel stable failed on box-1, and was rolled back to 1: ` +
-		`version-lie: `)
-	if !told.MatchString(events) || strings.Count(events, `"event": "failed"`) != 1 {
-		t.Error(events)
+	var failures []notify.Event
+	for events := json.NewDecoder(strings.NewReader(look())); events.More(); {
+		var event notify.Event
+		w.must(events.Decode(&event))
+		if event.Event == notify.EventFailed {
+			failures = append(failures, event)
+		}
 	}
+	if len(failures) != 1 || failures[0].Version != "2" || reason.Text(failures[0].Reason).Code() != reason.VersionLie {
+		t.Fatalf("%+v", failures)
+	}
+	tells(t, failures[0].Text)
 	if events := look(); events != "" {
 		t.Errorf("told again: %s", events)
 	}

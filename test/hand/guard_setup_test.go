@@ -1,7 +1,6 @@
 package hand
 
 import (
-	"strings"
 	"testing"
 
 	"sluice/internal/outcome"
@@ -13,8 +12,9 @@ func TestGuardAgainForASetup(t *testing.T) {
 	w, _, canary := worldWithCanary(t)
 	w.ok("sluice", "set", "edge=canary", "-yes")
 	w.reportEdge("1", canary, outcome.RolledBack)
-	status, out := run(t, "sluice", "rollback", "box", "-halt-after", "1")
-	if status != 1 || !strings.Contains(out, "halted: 1 box failed") {
-		t.Errorf("exit status %d: %s", status, out)
+	setup := w.setupPointer().Payload.Current.Version
+	tells(t, lastLine(w.ends("rollback box -halt-after 1", 1)))
+	if w.setupPointer().Payload.Current.Version == setup {
+		t.Error("the setup was not rolled back")
 	}
 }

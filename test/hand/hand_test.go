@@ -23,6 +23,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sys/unix"
 
+	"sluice/internal/box/enroll"
 	"sluice/internal/box/record"
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
@@ -296,8 +297,8 @@ func (w *world) roll() {
 	}
 }
 
-// step runs one program and compares its exit status and what it says.
-func (w *world) step(program string, status int, says string) {
+// step runs one program, compares its exit status, and returns what it says, which must have a code or other data.
+func (w *world) step(program string, status int, says string) string {
 	w.t.Helper()
 	words := strings.Fields(program)
 	var got int
@@ -310,6 +311,7 @@ func (w *world) step(program string, status int, says string) {
 	if got != status || !strings.Contains(out, says) {
 		w.t.Errorf("%s: exit status %d, want %d and %q: %s", program, got, status, says, out)
 	}
+	return out
 }
 
 func (w *world) state() record.State { return record.State{Root: w.root, Name: "edge"} }
@@ -406,9 +408,10 @@ func TestAPromoteByHand(t *testing.T) {
 	}
 	status, out := run(t, "sluice", "rollback", "edge", "-store", w.store.String(), "-key",
 		filepath.Join(w.dir, "key.key"), "-yes")
-	if status != 1 || !strings.Contains(out, "no earlier release") {
+	if status != 1 {
 		t.Errorf("rollback without a history: %d, %s", status, out)
 	}
+	tells(t, out)
 }
 
 // sign puts a statement into the bucket as the pointer of stable.
@@ -529,7 +532,7 @@ func TestWrongHints(t *testing.T) {
 		})
 	}
 	w.must(os.Remove(w.state().Path(layout.Hint)))
-	w.unchanged(func() { w.step("stage", 0, "verify has asked for nothing yet") })
+	w.unchanged(func() { tells(t, w.step("stage", 0, "")) })
 	lie := hint(func(h *contract.Hint) { h.Noop = true }) // root decides what there is to do
 	w.must(os.WriteFile(w.state().Path(layout.Hint), append(slices.Clone(lie),
 		bytes.Repeat([]byte(" "), contract.MaxHint-len(lie))...), 0o640))
@@ -740,7 +743,7 @@ func TestMutated(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	// Terminal: not even looked at again.
-	w.step("stage", 0, "ended here as")
+	tells(t, w.step("stage", 0, string(outcome.Refused)))
 }
 
 // A version command that lies, hangs, floods or forks ends its release.
@@ -830,14 +833,20 @@ func TestReadyAndWaiting(t *testing.T) {
 		w.step("verify", 0, "")
 		w.step("stage", 0, "")
 	}
-	shows := func(want ...string) {
+	shows := func(pending string, held bool, want ...string) string {
 		t.Helper()
+		var view enroll.BoxView
+		w.decode(&view, append([]string{"box", "-json"}, on...)...)
+		if edge := view.Components["edge"]; edge.Pending != pending || edge.Held != held {
+			t.Errorf("%+v", edge)
+		}
 		out := w.ok("sluice", append([]string{"box"}, on...)...)
 		for _, text := range want {
 			if !strings.Contains(out, text) {
 				t.Errorf("`sluice box` does not say %q:\n%s", text, out)
 			}
 		}
+		return out
 	}
 	runs := func(version string) {
 		t.Helper()
@@ -852,8 +861,7 @@ func TestReadyAndWaiting(t *testing.T) {
 	w.promote(two, "-now")
 	ready()
 	w.step("apply", 69, "held: ")
-	shows("held, until", "edge 2 is ready, and changes:\n", "+ file:/etc/systemd/system/edge.service\n",
-		"+ service:edge.service\n")
+	tells(t, shows("2", true, "+ file:/etc/systemd/system/edge.service\n", "+ service:edge.service\n"))
 	if status, out := run(t, "sluice", append([]string{"sync", "edge"}, on...)...); status != 69 {
 		t.Errorf("sync of what is held: exit status %d: %s", status, out)
 	}
@@ -869,11 +877,12 @@ func TestReadyAndWaiting(t *testing.T) {
 		0o644))
 	w.promote(w.bundle("3", script("3")))
 	ready()
-	w.step("apply", 69, later.Format("window: it waits for Monday 15:04 UTC"))
-	shows("edge 3 is ready", later.Format("window: it waits for Monday 15:04 UTC"))
+	opens := later.Format("Monday 15:04 UTC")
+	tells(t, lastLine(w.step("apply", 69, "window: ")), opens, "OPENS")
+	tells(t, shows("3", false, "window: ", opens), opens, "OPENS")
 	w.step("fetch once", 0, "")
-	if out := w.ok("sluice", "status", "-store", w.store.String(), "-check"); !strings.Contains(out,
-		later.Format("window: it waits for Monday 15:04 UTC")) {
+	if out := w.ok("sluice", "status", "-store", w.store.String(), "-check"); !strings.Contains(out, "window: ") ||
+		!strings.Contains(out, opens) {
 		t.Error(out)
 	}
 	runs("2")
@@ -1013,7 +1022,7 @@ func TestDamagedGoodSetIsBroughtAgain(t *testing.T) {
 			w.unchanged(func() {
 				w.step("fetch once", 0, "")
 				w.step("verify", 0, "")
-				w.step("stage", 0, "set is repaired")
+				tells(t, w.step("stage", 0, ""))
 			}, "edge", "edge.service", "manifest.json", "drift.json")
 			if _, err := record.CheckSet(w.state().Set("1"), applied.ManifestSHA256); err != nil {
 				t.Error(err)
@@ -1038,10 +1047,16 @@ func TestHealedByItself(t *testing.T) {
 	w.roll()
 	w.step("fetch once", 0, "")
 	w.must(os.Chmod(filepath.Join(w.state().Set("1"), "bin/edge"), 0o600))
-	w.step("apply -repair", 0, "damaged")
-	w.step("fetch once", 0, "asking")
+	w.step("apply -repair", 0, "")
+	if d := record.Optional[contract.Drift](w.state(), layout.Drift); d == nil || !d.SetDamaged {
+		t.Errorf("the damage is not found: %+v", d)
+	}
+	w.step("fetch once", 0, "")
+	if _, err := os.Lstat(w.state().Path(layout.Fetched)); err != nil {
+		t.Errorf("fetch does not ask for the set: %v", err)
+	}
 	w.step("verify", 0, "")
-	w.step("stage", 0, "set is repaired")
+	w.step("stage", 0, "")
 	w.step("apply -repair", 0, "")
 	if _, err := record.CheckSet(w.state().Set("1"), mustApplied(w).ManifestSHA256); err != nil {
 		t.Error(err)

@@ -9,6 +9,9 @@ import (
 	"testing"
 )
 
+// exitStatuses is how each help ends, in whatever words.
+var exitStatuses = regexp.MustCompile(`\b0\s\D+\s1\s\D+\s2\s\D+\s69\s\D+\s77\s\D+\s78\s\D+$`)
+
 // Every flag that -help lists is in the program's man page.
 func TestManPagesNameEveryFlag(t *testing.T) {
 	t.Parallel()
@@ -33,7 +36,7 @@ func TestManPagesNameEveryFlag(t *testing.T) {
 			for _, command := range commands {
 				words := strings.Fields(command)
 				status, out := run(t, words[0], append(words[1:], "-help")...)
-				if status != 0 || !strings.Contains(out, "Exit status") || !strings.HasPrefix(out, command+": ") {
+				if status != 0 || !exitStatuses.MatchString(out) || !strings.HasPrefix(out, command+": ") {
 					t.Errorf("%s -help: exit status %d: %s", command, status, out)
 				}
 				for _, m := range regexp.MustCompile(`(?m)^  (-[a-z0-9-]+)`).FindAllStringSubmatch(out, -1) {
@@ -48,50 +51,51 @@ func TestManPagesNameEveryFlag(t *testing.T) {
 
 func TestUsageErrors(t *testing.T) {
 	t.Parallel()
-	for line, c := range map[string]struct {
-		status int
-		says   string
-	}{
-		"fetch":                             {2, "no command given. See 'fetch help'."},
-		"fetch nonsense":                    {2, `there is no command "nonsense"`},
-		"sluice help update":                {0, "-halt-after"},
-		"sluice help updaet":                {2, `did you mean "update"? See 'sluice help'`},
-		"sluice updaet -file x":             {2, `did you mean "update"?`},
-		"sluice update -chanel x":           {2, `"-chanel": did you mean "-channel"? See 'sluice help update'`},
-		"sluice trust ad":                   {2, `did you mean "add"? See 'sluice help trust'`},
-		"sluice version":                    {0, "sluice 0"},
-		"sluice trust nonsense":             {2, `there is no command "nonsense"`},
-		"fetch once extra":                  {2, "unexpected argument"},
-		"stage":                             {2, "no component given"},
-		"stage -component":                  {2, "needs a value"},
-		"stage -component Edge":             {2, "is not a valid component"},
-		"stage -component trust":            {2, "reserved name"},
-		"stage -nonsense":                   {2, "there is no flag"},
-		"apply -component edge extra":       {2, "unexpected argument"},
-		"recover":                           {2, "give either -component NAME or -boot"},
-		"recover -boot -component edge":     {2, "give either"},
-		"verify bundle":                     {2, "give one file"},
-		"verify bundle /does/not/exist":     {1, "no such file"},
-		"sluice update":                     {2, "nothing to promote"},
-		"sluice update edge rim":            {2, "unexpected argument"},
-		"sluice update -file x -spread 48h": {2, "must be between"},
-		"sluice update -file x":             {78, "does not know the deployment"},
-		"sluice forget -store file:///x":    {2, "give one box"},
-		"sluice init -store nonsense":       {78, "no URL"},
-		"sluice init -store nonsense -o /":  {2, "not a file to write"},
-		"sluice keygen":                     {2, "no name given"},
-		"sluice status -store file:///none": {78, "make it first"},
-		"sluice enroll":                     {2, "give one deployment file"},
-		"sluice box -root /nowhere":         {78, "not enrolled"},
-		"sluice hold -root /nowhere":        {78, "not enrolled"},
-		"stage -component edge -root /none": {1, "no such file"},
+	for line, shows := range map[string]string{"help update": "-halt-after", "version": "sluice 0"} {
+		if status, out := run(t, "sluice", strings.Fields(line)...); status != 0 || !strings.Contains(out, shows) {
+			t.Errorf("sluice %s: exit status %d: %s", line, status, out)
+		}
+	}
+	for line, want := range map[string]int{
+		"fetch":                             2,
+		"fetch nonsense":                    2,
+		"sluice help updaet":                2,
+		"sluice updaet -file x":             2,
+		"sluice update -chanel x":           2,
+		"sluice trust ad":                   2,
+		"sluice trust nonsense":             2,
+		"fetch once extra":                  2,
+		"stage":                             2,
+		"stage -component":                  2,
+		"stage -component Edge":             2,
+		"stage -component trust":            2,
+		"stage -nonsense":                   2,
+		"apply -component edge extra":       2,
+		"recover":                           2,
+		"recover -boot -component edge":     2,
+		"verify bundle":                     2,
+		"verify bundle /does/not/exist":     1,
+		"sluice update":                     2,
+		"sluice update edge rim":            2,
+		"sluice update -file x -spread 48h": 2,
+		"sluice update -file x":             78,
+		"sluice forget -store file:///x":    2,
+		"sluice init -store nonsense":       78,
+		"sluice init -store nonsense -o /":  2,
+		"sluice keygen":                     2,
+		"sluice status -store file:///none": 78,
+		"sluice enroll":                     2,
+		"sluice box -root /nowhere":         78,
+		"sluice hold -root /nowhere":        78,
+		"stage -component edge -root /none": 1,
 	} {
 		t.Run(line, func(t *testing.T) {
 			words := strings.Fields(line)
 			status, out := run(t, words[0], words[1:]...)
-			if status != c.status || !strings.Contains(out, c.says) {
-				t.Errorf("exit status %d, want %d and %q: %s", status, c.status, c.says, out)
+			if status != want {
+				t.Errorf("exit status %d, want %d: %s", status, want, out)
 			}
+			tells(t, out)
 		})
 	}
 }
@@ -116,18 +120,17 @@ func TestKeysAreNotOverwrittenNorShown(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	name := filepath.Join(w.dir, "key")
-	if status, out := run(t, "sluice", "keygen", "-o", name); status != 1 || !strings.Contains(out, "never overwritten") {
-		t.Errorf("%d: %s", status, out)
-	}
+	tells(t, w.ends("keygen -o "+name, 1))
 	st, err := os.Stat(name + ".key")
 	if err != nil || st.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", st.Mode(), err)
 	}
 	w.must(os.Chmod(name+".key", 0o644))
 	status, out := run(t, "sluice", "rollback", "edge", "-store", w.store.String(), "-key", name+".key", "-yes")
-	if status != 78 || !strings.Contains(out, "can be read by others") || strings.Contains(out, "PRIVATE") {
+	if status != 78 || strings.Contains(out, "PRIVATE") {
 		t.Errorf("%d: %s", status, out)
 	}
+	tells(t, out)
 }
 
 // Every command line in the docs has a verb and flags that there are, and every verb is in the docs.

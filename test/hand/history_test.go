@@ -16,11 +16,15 @@ import (
 func TestLookingBack(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	shows := func(args, pattern string) {
+	shows := func(args string) {
 		t.Helper()
-		out := w.ok("sluice", strings.Fields(args+" -deployment "+w.name)...)
-		if !regexp.MustCompile(pattern).MatchString(out) {
-			t.Errorf("sluice %s: %s", args, out)
+		tells(t, w.ok("sluice", strings.Fields(args+" -deployment "+w.name)...))
+	}
+	leaves := func(args, version string) {
+		t.Helper()
+		shows(args)
+		if w.promoted() != version {
+			t.Errorf("after sluice %s, stable has %s", args, w.promoted())
 		}
 	}
 	for _, v := range []string{"1", "2"} {
@@ -28,14 +32,16 @@ func TestLookingBack(t *testing.T) {
 		w.roll()
 	}
 	w.step("fetch once", 0, "")
-	shows("rollback edge -to 1 -yes", "edge is 1 on stable")
-	shows("history edge", `(?s)stable +1 +\S+@\S+ +1 took it +\d+ B\n.* 1 → 2 +\S+ +1 took it +\d+ B\n.*  back to 1 `)
-	shows("history -box box-1", `(?s) edge +stable +1 +applied +\d+ B\n.* edge +stable +2 +applied +\d+ B\n`)
+	leaves("rollback edge -to 1 -yes", "1")
+	for _, args := range []string{"history edge", "history -box box-1"} {
+		out := w.ok("sluice", strings.Fields(args+" -deployment "+w.name)...)
+		tells(t, regexp.MustCompile(`(?m)^\S.*?  +`).ReplaceAllString(out, "")) // the first column has ages
+	}
 
 	w.promote(w.bundle("3", script("3")), "-channel", "canary")
-	shows("update edge -from canary -min-age 72h -yes", "^edge is 3 on canary only since")
-	shows("update edge -from canary -yes", "edge is 3 on stable")
-	shows("update edge -from canary -yes", "^edge is 3 on stable already")
+	leaves("update edge -from canary -min-age 72h -yes", "1")
+	leaves("update edge -from canary -yes", "3")
+	leaves("update edge -from canary -yes", "3")
 	w.roll()
 	w.holds("3")
 
@@ -43,13 +49,13 @@ func TestLookingBack(t *testing.T) {
 	long := contract.At(time.Now().AddDate(0, 0, -91))
 	w.must(os.WriteFile(filepath.Join(homes(t), "sluice", w.name, "unnamed.json"), contract.Ages{Schema: contract.One,
 		At: contract.At(time.Now()), Since: map[string]contract.Time{"edge/1": long, "edge/2": long}}.Encode(), 0o600))
-	shows("refresh", "^no pointer expires.*\nremoved edge 2 from the store: no pointer has named it for 90 days\n$")
-	shows("refresh", "^no pointer expires: there is nothing to renew\n$")
+	shows("refresh")
+	shows("refresh")
 
 	other := newWorldAt(t, tree.InMemory(t))
 	both := w.ok("sluice", "history", "-deployment", "all")
 	for _, name := range []string{w.name, other.name} {
-		if !strings.Contains(both, "Deployment "+name+":") {
+		if !strings.Contains(both, " "+name+":") {
 			t.Errorf("%s is not in %s", name, both)
 		}
 	}

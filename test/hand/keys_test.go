@@ -136,22 +136,22 @@ func TestAKeyForOneChannel(t *testing.T) {
 		}
 		return all
 	}
-	const no = "does not let key"
-	for line, says := range map[string]string{
-		"update -file TWO -key CI.key -yes":                    no,
-		"update -file SLUICE -channel canary -key CI.key -yes": no,
-		"rollback sluice -key CI.key -yes":                     no,
-		"refresh edge -channel stable -key CI.key":             no,
-		"refresh sluice -expires 36h -key CI.key":              no,
-		"forget box-1 -key CI.key -yes":                        "can't accept or forget boxes",
-		"init -components edge=stable":                         "only a machine that has joined",
+	for _, line := range []string{
+		"update -file TWO -key CI.key -yes",
+		"update -file SLUICE -channel canary -key CI.key -yes",
+		"rollback sluice -key CI.key -yes",
+		"refresh edge -channel stable -key CI.key",
+		"refresh sluice -expires 36h -key CI.key",
+		"forget box-1 -key CI.key -yes",
+		"init -components edge=stable",
 	} {
 		w.row(line, func(t *testing.T) {
 			before := pointers()
 			status, out := as(line)
-			if status == 0 || !strings.Contains(out, says) {
+			if status == 0 {
 				t.Errorf("exit status %d: %s", status, out)
 			}
+			tells(t, out)
 			if !maps.Equal(pointers(), before) {
 				t.Error("a pointer has changed")
 			}
@@ -161,19 +161,19 @@ func TestAKeyForOneChannel(t *testing.T) {
 		if status, out := as("trust add CI.pub -o DRAFT"); status != 0 {
 			t.Fatalf("exit status %d: %s", status, out)
 		}
-		if status, out := as("trust sign DRAFT -key CI.key -yes"); status != 2 || !strings.Contains(out, "may sign neither") {
-			t.Errorf("exit status %d: %s", status, out)
-		}
-		status, out := as("trust publish DRAFT -key CI.key -yes")
-		if status != 1 || !strings.Contains(out, "none of the keys") {
-			t.Errorf("exit status %d: %s", status, out)
+		for _, c := range []struct {
+			verb   string
+			status int
+		}{{"sign", 2}, {"publish", 1}} {
+			status, out := as("trust " + c.verb + " DRAFT -key CI.key -yes")
+			if status != c.status {
+				t.Errorf("trust %s: exit status %d: %s", c.verb, status, out)
+			}
+			tells(t, lastLine(out))
 		}
 	})
 	w.row("the operator does not sign for it", func(t *testing.T) {
-		args := []string{"refresh", "edge", "-channel", "canary", "-key", w.own() + ".key"}
-		if status, out := run(t, "sluice", args...); status != 78 || !strings.Contains(out, "a key that is only for it") {
-			t.Errorf("exit status %d: %s", status, out)
-		}
+		tells(t, w.ends("refresh edge -channel canary -key "+w.own()+".key", 78))
 		if out := w.ok("sluice", "refresh", "-key", w.own()+".key"); strings.Contains(out, "canary") {
 			t.Error(out)
 		}
@@ -243,7 +243,7 @@ func TestWhatNoLongerCountsIsNotApplied(t *testing.T) {
 		[]string{"remove", w.own() + ".pub"})
 	w.ok("sluice", "update", "-key", alice+".key", "-file", one, "-yes", "-replace")
 	stage()
-	w.step("apply", 69, "are no longer trusted")
+	tells(t, lastLine(w.step("apply", 69, string(reason.BadSignature))))
 	if w.running() != "1" {
 		t.Errorf("runs %s", w.running())
 	}

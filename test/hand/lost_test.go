@@ -30,14 +30,14 @@ func TestLostAnswersOfAnS3Server(t *testing.T) {
 		lands  bool
 		status int
 		answer int // instead of a cut connection
-		says   string
+
 	}{
-		"cut after it was written":          {func(n int64) bool { return n == 1 }, true, 0, 0, "already yours"},
-		"cut before it was written":         {func(n int64) bool { return n == 1 }, false, 0, 0, ""},
-		"cut before, however often":         {func(int64) bool { return true }, false, 1, 0, "try again"},
-		"written, and then it says 500":     {func(n int64) bool { return n == 1 }, true, 0, 500, "already yours"},
-		"written, and then 503, every time": {func(int64) bool { return true }, true, 0, 503, "already yours"},
-		"not written, and it says 503":      {func(n int64) bool { return n <= 2 }, false, 0, 503, ""},
+		"cut after it was written":          {func(n int64) bool { return n == 1 }, true, 0, 0},
+		"cut before it was written":         {func(n int64) bool { return n == 1 }, false, 0, 0},
+		"cut before, however often":         {func(int64) bool { return true }, false, 1, 0},
+		"written, and then it says 500":     {func(n int64) bool { return n == 1 }, true, 0, 500},
+		"written, and then 503, every time": {func(int64) bool { return true }, true, 0, 503},
+		"not written, and it says 503":      {func(n int64) bool { return n <= 2 }, false, 0, 503},
 	} {
 		w.row(name, func(t *testing.T) {
 			version := "v" + strings.ReplaceAll(strings.ReplaceAll(name, " ", "-"), ",", "")
@@ -61,8 +61,13 @@ func TestLostAnswersOfAnS3Server(t *testing.T) {
 				return true
 			})
 			status, out := run(t, "sluice", "update", "-store", through, "-key", w.own()+".key", "-file", file, "-yes")
-			if status != c.status || !strings.Contains(out, c.says) {
-				t.Errorf("exit status %d, want %d and %q: %s", status, c.status, c.says, out)
+			if status != c.status {
+				t.Errorf("exit status %d, want %d: %s", status, c.status, out)
+			}
+			if c.lands {
+				tells(t, out, version, "VERSION")
+			} else if c.status != 0 {
+				tells(t, afterLast(out, ": ")) // the connection ends in one of several ways
 			}
 			if tries.Load() == 0 {
 				t.Error("nothing was tried")
@@ -107,9 +112,10 @@ func TestStoppedWhileItWrites(t *testing.T) {
 		return false
 	})
 	out, err := update.CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "edge is 1 on stable") || !rung.Load() {
+	if err != nil || w.promoted() != "1" || !rung.Load() {
 		t.Errorf("%v, boxes hear of it: %t: %s", err, rung.Load(), out)
 	}
+	tells(t, lastLine(string(out)))
 }
 
 // A promote stops when the operator's clock is far off that of the store: promotes
@@ -134,8 +140,11 @@ func TestClockOffTheStores(t *testing.T) {
 			})
 			got, out := run(t, "sluice", "update", "-store", s3URL("bucket", strings.TrimPrefix(m.URL, "http://")), "-key",
 				w.own()+".key", "-file", file, "-yes")
-			if got != status || status != 0 && !strings.Contains(out, "from that of s3:") {
+			if got != status {
 				t.Errorf("exit status %d, want %d: %s", got, status, out)
+			}
+			if status != 0 {
+				tells(t, out)
 			}
 		})
 	}
@@ -179,10 +188,11 @@ func TestStoreThatStopsInABody(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if status, out := run(t, "sluice", append([]string{name}, c.args...)...); status != c.status ||
-				!strings.Contains(out, "came slower than") {
+			status, out := run(t, "sluice", append([]string{name}, c.args...)...)
+			if status != c.status {
 				t.Errorf("exit status %d, want %d: %s", status, c.status, out)
 			}
+			tells(t, lastLine(out))
 		})
 	}
 }

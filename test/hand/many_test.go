@@ -250,10 +250,7 @@ func TestTwoHundredBoxes(t *testing.T) {
 	}
 	w.promote(w.bundle("1", script("1")))
 	w.await("all to run 1", func() bool { return c.count(func(m *member) bool { return m.runs() == "1" }) == boxes })
-	w.await("all to have said so", func() bool {
-		return strings.Contains(w.ok("sluice", "status", "-store", w.store.String()),
-			fmt.Sprintf("%d of %[1]d current\n", boxes))
-	})
+	w.await("all to have said so", func() bool { return w.currentBoxes() == boxes })
 
 	// The plan, and then exactly that.
 	two := w.bundle("2", script("2"))
@@ -272,10 +269,8 @@ func TestTwoHundredBoxes(t *testing.T) {
 	if len(plan.Boxes) != boxes {
 		t.Fatalf("%d boxes are planned", len(plan.Boxes))
 	}
-	if status, out := update("-file", two, "-spread", spread.String(), "-at", plan.PromotedAt.String(),
-		"-wait"); status != 0 || !strings.Contains(out, fmt.Sprintf("%d of %[1]d boxes updated\n", boxes)) {
-		t.Fatalf("exit status %d: %s", status, out)
-	}
+	w.waits(fmt.Sprintf("update -yes -file %s -spread %s -at %s", two, spread, plan.PromotedAt), 0,
+		waited{Version: "2", Ending: verb.EndingDone, Done: boxes})
 	slots, late := map[contract.Label]time.Time{}, time.Duration(0)
 	for _, b := range plan.Boxes {
 		slots[b.Label] = b.At.Time
@@ -303,7 +298,7 @@ func TestTwoHundredBoxes(t *testing.T) {
 	w.must(verb.Accept(ctx, later(w.op), fresh))
 	long := time.Duration(boxes) * 3 * time.Second
 	status, out = update("-file", three, "-spread", long.String(), "-halt-after", fmt.Sprint(halt))
-	if status != 1 || !strings.Contains(out, "halted: ") || !strings.Contains(out, "2 is current again") {
+	if status != 1 || w.promoted() != "2" {
 		t.Errorf("exit status %d: %s", status, out)
 	}
 	w.await("all to have heard of it", func() bool {
@@ -367,10 +362,7 @@ func TestDoorIsKilled(t *testing.T) {
 		g.start()
 	}
 	w.await("all to run 1", func() bool { return c.count(func(m *member) bool { return m.runs() == "1" }) == boxes })
-	w.await("all to have said so", func() bool {
-		return strings.Contains(w.ok("sluice", "status", "-store", w.store.String()),
-			fmt.Sprintf("%d of %[1]d current\n", boxes))
-	})
+	w.await("all to have said so", func() bool { return w.currentBoxes() == boxes })
 	for _, m := range c.boxes {
 		beat, err := signed.Heartbeat(w.raw(contract.StatusKey(m.label)))
 		w.must(err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"sluice/internal/layout"
+	"sluice/test/golden"
 )
 
 // mistakes has what people type wrongly, and what they are answered: read it as they do. To renew the
@@ -21,8 +22,7 @@ const mistakes = "testdata/mistakes.txt"
 const leastMistakes = 60
 
 var (
-	digest      = regexp.MustCompile(`[0-9a-f]{64}`)
-	mistakeForm = regexp.MustCompile(`(?m)^# (.+)\n\$ (.+)\n((?:[^#\n].*\n)*)`)
+	digest = regexp.MustCompile(`[0-9a-f]{64}`)
 	// What tells nothing to whoever has not written Sluice.
 	inside = regexp.MustCompile(`offset \d|contract\.|\bjson: c|marshal|strconv|parse error|goroutine|%!|<nil>|\(nil\)`)
 	// What an answer has that helps: what there is to do, what it must be like, or where to read on.
@@ -38,33 +38,19 @@ func TestMistakes(t *testing.T) {
 	w.roll()
 	w.step("fetch once", 0, "")
 	w.spoil()
-	data, err := os.ReadFile(mistakes)
-	w.must(err)
-	known := mistakeForm.FindAllStringSubmatch(string(data), -1)
-	if len(known) < leastMistakes {
-		t.Errorf("%d mistakes are known, of %d", len(known), leastMistakes)
-	}
-	renewed := string(data)
-	for _, m := range known {
-		w.row(m[1], func(t *testing.T) {
+	for _, mistake := range golden.Transcript(t, mistakes, leastMistakes) {
+		w.row(mistake.Name, func(t *testing.T) {
 			before := w.all()
-			got := w.answer(t, m[2])
+			got := w.answer(t, mistake.Command)
 			if after := w.all(); after != before {
 				t.Error("it has changed the store")
 			}
-			on := strings.HasSuffix(m[2], "^C") || strings.HasSuffix(m[2], "| true") // he knows what he has done
-			if inside.MatchString(got) || !on && !helps.MatchString(got) {
+			deliberate := strings.HasSuffix(mistake.Command, "^C") || strings.HasSuffix(mistake.Command, "| true")
+			if inside.MatchString(got) || !deliberate && !helps.MatchString(got) {
 				t.Errorf("this helps nobody: %s", got)
 			}
-			if os.Getenv("GOLDEN") == "new" {
-				renewed = strings.Replace(renewed, m[0], "# "+m[1]+"\n$ "+m[2]+"\n"+got, 1)
-			} else if got != m[3] {
-				t.Errorf("$ %s\n%swant:\n%s", m[2], got, m[3])
-			}
+			mistake.Answered(t, got)
 		})
-	}
-	if os.Getenv("GOLDEN") == "new" {
-		w.must(os.WriteFile(mistakes, []byte(renewed), 0o644))
 	}
 }
 

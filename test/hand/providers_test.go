@@ -195,10 +195,11 @@ func TestProvidersWithoutConditionalWrites(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			h := host(t, habit)
-			if out, err := h.try(operatorUser, "sluice", h.initArgs()...); err == nil ||
-				!strings.Contains(out, "does not support conditional writes") {
-				t.Errorf("%v: %s", err, out)
+			out, err := h.try(operatorUser, "sluice", h.initArgs()...)
+			if err == nil {
+				t.Error(out)
 			}
+			tells(t, out)
 			h.must(filepath.WalkDir(h.dir, func(path string, entry fs.DirEntry, err error) error {
 				if err == nil && (filepath.Ext(path) == ".key" || filepath.Ext(path) == ".json") {
 					t.Errorf("%s is left behind", path)
@@ -214,17 +215,18 @@ func TestABoxIsDenied(t *testing.T) {
 	t.Parallel()
 	h := host(t, bucket.HidesMissing)
 	h.begin("sluice")
-	refused := func(says string, args ...string) {
+	refused := func(what, where string, args ...string) {
 		t.Helper()
-		if out, err := h.try(boxUser, "sluice", h.enrollArgs(args...)...); err == nil || !strings.Contains(out, says) {
-			t.Errorf("%v, want %q: %s", err, says, out)
+		out, err := h.try(boxUser, "sluice", h.enrollArgs(args...)...)
+		if err == nil || !regexp.MustCompile(regexp.QuoteMeta(what)+".*"+regexp.QuoteMeta(where)).MatchString(out) {
+			t.Errorf("%v, want %s and %s: %s", err, what, where, out)
 		}
 	}
-	refused("s3:PutObject on arn:aws:s3:::bucket/prefix/status/keys/box-2.json", "-s3-credentials", h.path("s3"),
+	refused("s3:PutObject", "arn:aws:s3:::bucket/prefix/status/keys/box-2.json", "-s3-credentials", h.path("s3"),
 		"-label", "box-2")
 
 	h.write("misnamed", "[box]\naws_access_key_id = a\naws_secret_access_key = b\n", 0o600)
-	refused(`profile "default" in "`+h.path("misnamed"), "-s3-credentials", h.path("misnamed"))
+	refused(`"default"`, h.path("misnamed"), "-s3-credentials", h.path("misnamed"))
 
 	// The box will not have the keys of the shell.
 	h.write("wrong", "[default]\naws_access_key_id = a\naws_secret_access_key = b\n", 0o600)
@@ -234,5 +236,5 @@ func TestABoxIsDenied(t *testing.T) {
 	}
 
 	h.revoke(boxUser, `"s3:ListBucket", `)
-	refused("s3:ListBucket on arn:aws:s3:::bucket", "-s3-credentials", h.path("s3"))
+	refused("s3:ListBucket", "arn:aws:s3:::bucket", "-s3-credentials", h.path("s3"))
 }

@@ -8,6 +8,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // What an operator said yes to is done, or nothing: others work on the same channel while the
@@ -20,24 +21,19 @@ func TestWhileAQuestionStands(t *testing.T) {
 		files[v] = w.bundle(v, script(v))
 	}
 	key := []string{"-key", w.own() + ".key"}
-	current := func() string {
-		p, err := contract.Spoken.DecodePointer(mustPayload(w, w.raw(pointerKey)))
-		w.must(err)
-		return string(p.Payload.Current.Version)
-	}
 	for name, c := range map[string]struct {
-		asks      []string // what the operator is asked about
-		question  string
+		asks []string // what the operator is asked about
+
 		meanwhile func()
 		left      string
 	}{
-		"two roll back": {[]string{"rollback", "edge"}, "from 3 to 2",
+		"two roll back": {[]string{"rollback", "edge"},
 			func() { w.ok("sluice", append([]string{"rollback", "edge", "-yes"}, key...)...) }, "2"},
-		"an update comes in before a rollback": {[]string{"rollback", "edge"}, "from 3 to 2",
+		"an update comes in before a rollback": {[]string{"rollback", "edge"},
 			func() { w.promote(files["4"]) }, "4"},
-		"an update comes in before an update": {[]string{"update", "-file", files["5"]}, "Promote edge 5",
+		"an update comes in before an update": {[]string{"update", "-file", files["5"]},
 			func() { w.promote(files["4"]) }, "4"},
-		"a refresh comes in": {[]string{"rollback", "edge"}, "from 3 to 2",
+		"a refresh comes in": {[]string{"rollback", "edge"},
 			func() { w.ok("sluice", append([]string{"refresh", "edge", "-expires", "36h"}, key...)...) }, ""},
 	} {
 		w.row(name, func(t *testing.T) {
@@ -45,30 +41,33 @@ func TestWhileAQuestionStands(t *testing.T) {
 				w.promote(files[v])
 			}
 			operator := terminal(t, homes(t), "sluice", append(c.asks, key...)...)
-			if !operator.reads("[y/N]") || !strings.Contains(operator.text(), c.question) {
+			if !operator.reads("[y/N]") {
 				t.Fatalf("not asked: %s", operator.text())
 			}
+			tells(t, lastLine(operator.text()))
 			c.meanwhile()
 			operator.types("y\n")
 			status, out := operator.ends()
 			if c.left == "" { // a refresh changes nothing that the question said
-				if status != 0 || current() != "2" {
-					t.Errorf("exit status %d, %s is current: %s", status, current(), out)
+				if status != 0 || w.promoted() != "2" {
+					t.Errorf("exit status %d, %s is current: %s", status, w.promoted(), out)
 				}
-			} else if status != 1 || current() != c.left || !strings.Contains(out, "yours was not promoted") {
-				t.Errorf("exit status %d, %s is current: %s", status, current(), out)
+			} else if status != 1 || w.promoted() != c.left {
+				t.Errorf("exit status %d, %s is current: %s", status, w.promoted(), out)
 			}
+			tells(t, lastLine(out))
 		})
 	}
 	w.row("control-C", func(t *testing.T) {
-		before := current()
+		before := w.promoted()
 		operator := terminal(t, homes(t), "sluice", append([]string{"rollback", "edge"}, key...)...)
 		operator.reads("[y/N]")
 		operator.types("\x03") // and nothing else
-		if status, out := operator.ends(); status != 1 || !strings.Contains(out, "nothing was changed") ||
-			current() != before {
-			t.Errorf("exit status %d, %s is current: %s", status, current(), out)
+		status, out := operator.ends()
+		if status != 1 || w.promoted() != before {
+			t.Errorf("exit status %d, %s is current: %s", status, w.promoted(), out)
 		}
+		tells(t, lastLine(out))
 	})
 }
 
@@ -89,10 +88,9 @@ func TestHaltGoesBackOneRelease(t *testing.T) {
 	for _, c := range []struct {
 		name, file string
 		version    contract.Version
-		says       string
 	}{
-		{"the current release again", two, "2", "1 box failed to update"},
-		{"a new release", three, "3", "halted: 1 box failed"},
+		{"the current release again", two, "2"},
+		{"a new release", three, "3"},
 	} {
 		w.row(c.name, func(t *testing.T) {
 			at := contract.At(time.Now())
@@ -101,11 +99,10 @@ func TestHaltGoesBackOneRelease(t *testing.T) {
 					Tuple:  contract.Tuple{Version: c.version, PromotedAt: at, Channel: "stable"},
 					Config: contract.Sum(nil), Outcome: outcome.RolledBack, Reason: "gate: it did not come up"}}}})
 			status, out := run(t, "sluice", "update", "-file", c.file, "-at", at.String(), "-halt-after", "1", "-yes")
-			p, err := contract.Spoken.DecodePointer(mustPayload(w, w.raw(pointerKey)))
-			w.must(err)
-			if status != 1 || !strings.Contains(out, c.says) || p.Payload.Current.Version != "2" {
-				t.Errorf("exit status %d, %s is current: %s", status, p.Payload.Current.Version, out)
+			if status != 1 || w.promoted() != "2" {
+				t.Errorf("exit status %d, %s is current: %s", status, w.promoted(), out)
 			}
+			tells(t, lastLine(out))
 		})
 	}
 }
@@ -130,8 +127,8 @@ func TestTwoAnswer(t *testing.T) {
 	for _, o := range operators {
 		if status, out := o.ends(); status == 0 {
 			won++
-		} else if !strings.Contains(out, "lost to ") || !strings.Contains(out, "yours was not promoted") {
-			t.Errorf("exit status %d: %s", status, out)
+		} else {
+			tells(t, lastLine(out))
 		}
 	}
 	if won != 1 {
@@ -157,42 +154,33 @@ func TestQuestionShowsTheAnswer(t *testing.T) {
 		t.Helper()
 		operator := terminal(t, homes(t), "sluice", append(args, key...)...)
 		operator.reads("[y/N]")
+		question := operator.text()
 		operator.types("n\n")
-		_, out := operator.ends()
-		return out
+		operator.ends()
+		return question
 	}
-	plan := w.ok("sluice", append([]string{"update", "-file", two, "-plan"}, key...)...)
-	for what, out := range map[string]string{"-plan": plan, "the question": asks("update", "-file", two)} {
-		for _, want := range []string{"edge on stable: 1 → 2", "3 boxes: a, b, c", "held      d", "restarts  edge.service",
-			"within 1m"} {
-			if !strings.Contains(out, want) {
-				t.Errorf("%s does not say %q: %s", what, want, out)
-			}
+	update := func() string {
+		t.Helper()
+		return w.ok("sluice", append([]string{"update", "-file", two, "-yes"}, key...)...)
+	}
+	plan := besideTable(w.ok("sluice", append([]string{"update", "-file", two, "-plan"}, key...)...))
+	for _, out := range []string{plan, asks("update", "-file", two), update()} {
+		if !strings.Contains(out, " 1m") {
+			t.Errorf("three boxes don't begin one after the other: %s", out)
 		}
-	}
-	if out := w.ok("sluice", append([]string{"update", "-file", two, "-yes"}, key...)...); !strings.Contains(out,
-		"All boxes begin within 1m.") {
-		t.Errorf("three boxes don't begin one after the other: %s", out)
+		tells(t, out)
 	}
 	w.report(contract.Heartbeat{Label: "b", Components: map[contract.Component]contract.ComponentStatus{
 		"edge": {Channel: "stable", Running: "2"}}})
-	plan = w.ok("sluice", append([]string{"rollback", "edge", "-plan"}, key...)...)
-	for _, out := range []string{plan, asks("rollback", "edge")} {
-		if !strings.Contains(out, "edge on stable: 2 → 1") || !strings.Contains(out, "restarts  edge.service on b") ||
-			!strings.Contains(out, "begins    at once") {
-			t.Error(out)
-		}
-	}
-	const nobody = "warning: edge 2 reaches no box for now"
+	tells(t, w.ok("sluice", append([]string{"rollback", "edge", "-plan"}, key...)...))
+	tells(t, asks("rollback", "edge"))
+
+	// Who is not asked hears that all boxes are held, and only then.
 	for _, label := range []contract.Label{"a", "b", "c"} {
-		if out := w.ok("sluice", append([]string{"update", "-file", two, "-yes"}, key...)...); strings.Contains(out, nobody) {
-			t.Error(out)
-		}
+		tells(t, update())
 		reports(label, true)
 	}
-	if out := w.ok("sluice", append([]string{"update", "-file", two, "-yes"}, key...)...); !strings.Contains(out, nobody) {
-		t.Errorf("who is not asked does not hear that all boxes are held: %s", out)
-	}
+	tells(t, update())
 }
 
 // Whoever stops a guard hears that nobody halts the promote now, and the command that does so again.
@@ -202,7 +190,8 @@ func TestGuardAgain(t *testing.T) {
 	w.promote(w.bundle("1", script("1")))
 	runs := contract.ComponentStatus{Channel: "stable", Running: "1"}
 	report := func() {
-		w.report(contract.Heartbeat{Label: "a", Components: map[contract.Component]contract.ComponentStatus{"edge": runs}})
+		w.report(contract.Heartbeat{Label: "a",
+			Components: map[contract.Component]contract.ComponentStatus{"edge": runs}})
 	}
 	report()
 	boxes, err := verb.NewBoxes(t.Context(), later(w.op))
@@ -210,7 +199,7 @@ func TestGuardAgain(t *testing.T) {
 	w.must(verb.Accept(t.Context(), later(w.op), boxes))
 	operator := terminal(t, homes(t), "sluice", "update", "-file", w.bundle("2", script("2")), "-yes", "-halt-after", "1",
 		"-key", w.own()+".key")
-	operator.reads("0 of 1 boxes updated")
+	operator.reads(string(reason.Unseen)) // it waits for the box
 	operator.types("\x03")
 	status, out := operator.ends()
 	const again = "sluice rollback edge -halt-after 1"
@@ -223,9 +212,10 @@ func TestGuardAgain(t *testing.T) {
 		Outcome: outcome.RolledBack, Reason: "gate: it did not come up"}
 	report()
 	status, out = run(t, "sluice", append(strings.Fields(again)[1:], "-key", w.own()+".key")...)
-	if status != 1 || !strings.Contains(out, "halted: 1 box failed") || !strings.Contains(out, "1 is current again") {
+	if status != 1 || w.promoted() != "1" {
 		t.Errorf("exit status %d: %s", status, out)
 	}
+	tells(t, lastLine(out))
 }
 
 // No box is to begin after the pointer has expired, also if its lifetime was given long ago.
@@ -236,10 +226,11 @@ func TestASpreadOutlastsThePointer(t *testing.T) {
 	key := []string{"-store", w.store.String(), "-key", w.own() + ".key"}
 	w.ok("sluice", append([]string{"refresh", "edge", "-expires", "5m"}, key...)...)
 	next := append([]string{"update", "-file", w.bundle("2", script("2")), "-yes"}, key...)
-	if status, out := run(t, "sluice", append(next, "-spread", "5m")...); status != 2 ||
-		!strings.Contains(out, "-spread must be shorter than 5m") {
+	status, out := run(t, "sluice", append(next, "-spread", "5m")...)
+	if status != 2 {
 		t.Errorf("exit status %d: %s", status, out)
 	}
+	tells(t, out, "5m", "FIVE-MINUTES")
 	w.ok("sluice", append(next, "-spread", "4m")...)
 }
 
@@ -252,14 +243,8 @@ func TestWhatWasRolledBack(t *testing.T) {
 	bad := w.bundle("2", script("2"))
 	w.promote(bad)
 	w.ok("sluice", append([]string{"rollback", "edge", "-to", "1"}, key...)...)
-	if status, out := run(t, "sluice", append([]string{"rollback", "edge", "-to", "2"}, key...)...); status != 1 ||
-		!strings.Contains(out, "edge 2 was rolled back: to have it again, promote it with 'sluice update'") {
-		t.Errorf("exit status %d: %s", status, out)
-	}
-	if out := w.ok("sluice", append([]string{"update", "-file", bad}, key...)...); !strings.Contains(out,
-		"warning: edge 2 was rolled back on channel stable\n") {
-		t.Error(out)
-	}
+	tells(t, w.ends("rollback edge -to 2 "+strings.Join(key, " "), 1))
+	tells(t, w.ok("sluice", append([]string{"update", "-file", bad}, key...)...))
 	// Of two promotes of a release, the rollback has undone one.
 	w.ok("sluice", append([]string{"rollback", "edge", "-to", "1"}, key...)...)
 	w.promote(bad)

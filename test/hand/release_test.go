@@ -8,12 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"sluice/internal/contract"
+	"sluice/internal/reason"
 )
 
 // A vendor serves public releases, that Debian's minisign has signed.
@@ -118,6 +120,9 @@ func (v *vendor) update(args ...string) (int, string) {
 	return c.ProcessState.ExitCode(), string(out)
 }
 
+// byteCount depends on the platform, and on the length of a version.
+var byteCount = regexp.MustCompile(` \d{3,} `)
+
 const other contract.Platform = "linux-riscv64"
 
 // A release is found, checked, mirrored and promoted; again it is safe, and what was
@@ -144,9 +149,11 @@ func TestARelease(t *testing.T) {
 	// Now one has: only what it needs.
 	v.release("2", contract.Here(), other)
 	v.cut = ".tar.zst"
-	if status, out := v.update("edge"); status != 69 || !strings.Contains(out, "Run this again to continue") {
+	status, out := v.update("edge")
+	if status != 69 {
 		t.Errorf("cut: exit status %d: %s", status, out)
 	}
+	tells(t, byteCount.ReplaceAllString(lastLine(out), " N "))
 	v.asked = nil
 	if status, out := v.update("edge"); status != 0 {
 		t.Errorf("exit status %d: %s", status, out)
@@ -167,29 +174,31 @@ func TestARelease(t *testing.T) {
 	if status, out := v.update("-version", "1", "-platform", string(contract.Here()), "-channel", "canary"); status != 0 {
 		t.Errorf("exit status %d: %s", status, out)
 	}
-	if status, out := v.update("-version", "2"); status != 0 ||
-		!strings.Contains(out, "warning: edge 2 was never on channel canary") {
+	status, out = v.update("-version", "2") // which canary never had
+	if status != 0 {
 		t.Errorf("exit status %d: %s", status, out)
 	}
+	tells(t, out)
 	// The settings of the deployment can name the vendor, too.
 	settings := filepath.Join(homes(t), "sluice", w.name, "settings")
 	data, err := os.ReadFile(settings)
 	w.must(err)
 	w.must(os.WriteFile(settings, fmt.Appendf(data, "SLUICE_RELEASES=%s\nSLUICE_VENDOR_KEY=%s\n", v.URL,
 		filepath.Join(w.dir, "vendor.pub")), 0o600))
-	nightly := func(says string) {
+	nightly := func() {
 		t.Helper()
 		before := string(w.raw(pointerKey))
 		c := command(t, homes(t), "sluice", "update", "-yes", "-deployment", w.name)
 		c.Env = append(c.Env, "XDG_CACHE_HOME="+filepath.Join(w.dir, "cache"))
-		if out, err := c.CombinedOutput(); err != nil || !strings.Contains(string(out), says) ||
-			string(w.raw(pointerKey)) != before {
+		out, err := c.CombinedOutput()
+		if err != nil || string(w.raw(pointerKey)) != before {
 			t.Errorf("%v: %s", err, out)
 		}
+		tells(t, string(out))
 	}
-	nightly("edge is 2 on stable already, the newest release")
+	nightly()
 	w.ok("sluice", "rollback", "edge", "-yes", "-deployment", w.name)
-	nightly("edge was rolled back from 2 on stable")
+	nightly()
 	if left, err := filepath.Glob(filepath.Join(w.dir, "cache/sluice/releases/*/*/*")); err != nil || len(left) > 0 {
 		t.Errorf("left %v, %v", left, err)
 	}
@@ -214,62 +223,62 @@ func TestWrongReleases(t *testing.T) {
 	n := 1
 	for name, c := range map[string]struct {
 		spoil func(version string)
-		says  []string
+		code  reason.Code
 		args  []string
 	}{
 		"sums that somebody else signed": {func(v2 string) {
 			v.sign(v2, "thief")
-		}, []string{"bad-signature", "Nothing was promoted", "SLUICE_VENDOR_KEY"}, nil},
+		}, reason.BadSignature, nil},
 		"sums that were changed": {func(v2 string) {
 			f, err := os.OpenFile(in(v2, "SHA256SUMS"), os.O_APPEND|os.O_WRONLY, 0)
 			w.must(err)
 			_, err = f.WriteString(strings.Repeat("0", 64) + "  more\n")
 			w.must(err)
 			w.must(f.Close())
-		}, []string{"bad-signature"}, nil},
+		}, reason.BadSignature, nil},
 		"no signature": {func(v2 string) {
 			w.must(os.Remove(in(v2, "SHA256SUMS.minisig")))
-		}, []string{"bad-signature", "ask its vendor"}, nil},
+		}, reason.BadSignature, nil},
 		"no sums": {func(v2 string) {
 			w.must(os.Remove(in(v2, "SHA256SUMS")))
-		}, []string{"no-artifact", "has no release"}, nil},
+		}, reason.NoArtifact, nil},
 		"the sums of another tag": {func(v2 string) {
 			w.must(os.Rename(in("1", "SHA256SUMS"), in(v2, "SHA256SUMS")))
 			w.must(os.Rename(in("1", "SHA256SUMS.minisig"), in(v2, "SHA256SUMS.minisig")))
 			v.sign("1", "vendor")
-		}, []string{"no-artifact", "has no bundles"}, nil},
+		}, reason.NoArtifact, nil},
 		"an asset with other bytes": {func(v2 string) {
 			w.must(os.WriteFile(asset(v2, contract.Here()), []byte("other"), 0o644))
-		}, []string{"digest-mismatch", "Nothing was promoted"}, nil},
+		}, reason.DigestMismatch, nil},
 		"one of two with other bytes": {func(v2 string) {
 			w.must(os.WriteFile(asset(v2, other), []byte("other"), 0o644))
-		}, []string{"digest-mismatch"}, []string{"-platform", string(contract.Here()), "-platform", string(other)}},
+		}, reason.DigestMismatch, []string{"-platform", string(contract.Here()), "-platform", string(other)}},
 		"an asset that is not there": {func(v2 string) {
 			w.must(os.Remove(asset(v2, contract.Here())))
-		}, []string{"no-artifact", "ask the vendor"}, nil},
+		}, reason.NoArtifact, nil},
 		"no asset for a platform": {func(v2 string) {
 			w.must(os.Remove(asset(v2, contract.Here())))
 			v.sign(v2, "vendor")
-		}, []string{"no-artifact", "-platform"}, nil},
+		}, reason.NoArtifact, nil},
 		"a bundle of another version": {func(v2 string) {
 			data, err := os.ReadFile(asset("1", contract.Here()))
 			w.must(err)
 			w.must(os.WriteFile(asset(v2, contract.Here()), data, 0o644))
 			v.sign(v2, "vendor")
-		}, []string{"bad-bundle", "ask the vendor"}, nil},
+		}, reason.BadBundle, nil},
 		"what is no bundle": {func(v2 string) {
 			w.must(os.WriteFile(asset(v2, contract.Here()), []byte("MZ"), 0o644))
 			v.sign(v2, "vendor")
-		}, []string{"bad-bundle"}, nil},
+		}, reason.BadBundle, nil},
 		"a version that is there with other bytes": {func(v2 string) {
 			w.put(contract.BootstrapKey("edge", contract.Version(v2), fmt.Sprintf("edge_%s_%s.tar.zst", v2, other)),
 				[]byte("other"))
-		}, []string{"mutated", "release a new one"}, []string{"-platform", string(contract.Here()), "-platform",
+		}, reason.Mutated, []string{"-platform", string(contract.Here()), "-platform",
 			string(other)}},
 	} {
 		w.row(name, func(t *testing.T) {
 			n++
-			version := fmt.Sprint(n)
+			version := fmt.Sprint(n, ".0-row") // nothing else looks like it, so it can be masked
 			v.release(version, contract.Here(), other)
 			c.spoil(version)
 			before := string(w.raw(pointerKey))
@@ -277,11 +286,10 @@ func TestWrongReleases(t *testing.T) {
 			if status == 0 {
 				t.Errorf("exit status 0: %s", out)
 			}
-			for _, says := range c.says {
-				if !strings.Contains(out, says) {
-					t.Errorf("does not say %q: %s", says, out)
-				}
+			if !strings.Contains(out, string(c.code)) {
+				t.Errorf("does not say %s: %s", c.code, out)
 			}
+			tells(t, byteCount.ReplaceAllString(lastLine(out), " N "), version, "VERSION")
 			if string(w.raw(pointerKey)) != before {
 				t.Error("the pointer was changed")
 			}

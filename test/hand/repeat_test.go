@@ -1,6 +1,7 @@
 package hand
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,12 +12,14 @@ import (
 	"sluice/internal/outcome"
 )
 
-// ends runs the command, and compares its exit status and what it says.
-func (w *world) ends(line string, status int, says string) {
+// ends runs the command, compares its exit status, and returns what it says.
+func (w *world) ends(line string, status int) string {
 	w.t.Helper()
-	if got, out := run(w.t, "sluice", strings.Fields(line)...); got != status || !strings.Contains(out, says) {
-		w.t.Errorf("%s: exit status %d, want %d and %q: %s", line, got, status, says, out)
+	got, out := run(w.t, "sluice", strings.Fields(line)...)
+	if got != status {
+		w.t.Errorf("%s: exit status %d, want %d: %s", line, got, status, out)
 	}
+	return out
 }
 
 // reportEdge reports for box a, which has the newest setup, how a promote of edge has ended.
@@ -56,50 +59,55 @@ func worldWithCanary(t *testing.T) (_ *world, stable, canary contract.Pointer) {
 func TestRepeatedCommandsFollow(t *testing.T) {
 	t.Parallel()
 	w, _, canary := worldWithCanary(t)
-	w.ends("set edge=stable edge=canary -yes", 0, "warning: edge is given more than once")
+	tells(t, w.ends("set edge=stable edge=canary -yes", 0))
 	setup := w.setupPointer()
 	w.reportEdge("1", canary, outcome.RolledBack)
-	w.ends("set edge=canary -yes", 0, "Nothing changes")
-	w.ends("set edge=canary -wait -plan", 0, "Nothing changes")
-	w.ends("set edge=canary -yes -wait", 1, "did not take")
-	w.ends("set edge=canary -yes -halt-after 1", 1, "rolls nothing back")
+	tells(t, w.ends("set edge=canary -yes", 0))
+	tells(t, w.ends("set edge=canary -wait -plan", 0))
+	tells(t, lastLine(w.ends("set edge=canary -yes -wait", 1)))
+	tells(t, besideTable(w.ends("set edge=canary -yes -halt-after 1", 1)))
 	if now := w.setupPointer(); !now.PromotedAt.Equal(setup.PromotedAt.Time) {
 		t.Errorf("a repeat has changed the setup: %+v", now.Payload.Audit)
 	}
 	w.reportEdge("2", canary, outcome.Applied)
-	w.ends("set edge=canary -yes -wait", 0, "1 of 1 boxes updated")
+	w.waits("set edge=canary -yes", 0,
+		waited{Version: string(setup.Payload.Current.Version), Ending: verb.EndingDone, Done: 1})
 
-	w.ends("set edge=canary -yes -now", 0, "")
+	w.ends("set edge=canary -yes -now", 0)
 	w.reportEdge("1", canary, outcome.Deferred)
 	for limit := time.Second; ; limit *= 2 {
-		status, out := run(t, "sluice", "set", "edge=canary", "-yes", "-now", "-wait", "-timeout", limit.String())
-		if strings.Contains(out, "could not read the state of the boxes in time") && limit < time.Minute {
+		var result struct{ Outcomes []waited }
+		status, stderr := w.decode(&result, "set", "edge=canary", "-yes", "-now", "-wait-json", "-timeout", limit.String())
+		ended := func(ending verb.Ending) bool {
+			return slices.ContainsFunc(result.Outcomes, func(o waited) bool { return o.Ending == ending })
+		}
+		if ended(verb.EndingUnknown) && limit < time.Minute {
 			continue // the first look counts towards the timeout, and a busy machine needs longer for it
 		}
-		if status != outcome.ExitDeferred || !strings.Contains(out, "did not finish") {
-			t.Errorf("a box that defers: exit status %d: %s", status, out)
+		if status != outcome.ExitDeferred || !ended(verb.EndingLate) {
+			t.Errorf("a box that defers: exit status %d, %+v: %s", status, result, stderr)
 		}
+		tells(t, lastLine(stderr))
 		break
 	}
 
-	w.ends("update edge -from canary -yes", 0, "")
+	w.ends("update edge -from canary -yes", 0)
 	stable, err := later(w.op).Head(t.Context(), contract.Target{Component: "edge", Channel: "stable"})
 	w.must(err)
 	w.reportEdge("1", stable.Pointer, outcome.RolledBack)
-	w.ends("update edge -from canary -yes", 0, "already")
-	w.ends("update edge -from canary -yes -wait", 1, "1 box failed to update to edge 2")
+	tells(t, w.ends("update edge -from canary -yes", 0))
+	tells(t, lastLine(w.ends("update edge -from canary -yes -wait", 1)))
 }
 
 // Whenever a guard ends before all boxes have, it says that the promote stays without one.
 func TestGuardSaysThatItIsGone(t *testing.T) {
 	t.Parallel()
-	const gone = "Nobody rolls it back now if boxes fail. To guard it again: sluice rollback edge -halt-after 1"
 	w, _, _ := worldWithCanary(t)
-	w.ends("update edge -from canary -halt-after 2 -plan", outcome.ExitConfig, "has 1 of them")
-	w.ends("update edge -from canary -yes", 0, "")
+	tells(t, w.ends("update edge -from canary -halt-after 2 -plan", outcome.ExitConfig))
+	w.ends("update edge -from canary -yes", 0)
 	w.report(contract.Heartbeat{Label: "b", Components: map[contract.Component]contract.ComponentStatus{
 		"edge": {Channel: "stable", Running: "2"}}})
 	w.acceptOnly("b")
 	w.put(contract.StatusKey("a"), []byte("damaged"))
-	w.ends("rollback edge -halt-after 1 -now", outcome.ExitDeferred, gone+" -now")
+	tells(t, lastLine(w.ends("rollback edge -halt-after 1 -now", outcome.ExitDeferred)))
 }

@@ -50,24 +50,24 @@ func TestBoxQuotesTheProber(t *testing.T) {
 	for name, c := range map[string]struct {
 		state contract.ProbeState
 		age   time.Duration
-		says  string
 	}{
-		"it fails": {contract.ProbeFailing, 0, "to do: look at a probe of edge, which is down\n"},
-		"it is old": {contract.ProbePassing, record.ProbeReportLife,
-			"to do: see why the probes of edge don't run: systemctl status sluice-probe.service\n"},
+		"it fails":  {contract.ProbeFailing, 0},
+		"it is old": {contract.ProbePassing, record.ProbeReportLife},
 	} {
-		applied := record.Optional[contract.Applied](state, layout.Applied)
-		applied.At = contract.At(time.Now().Add(-time.Hour))
-		w.must(os.WriteFile(state.Path(layout.Applied), contract.EncodeRecord(*applied), 0o644))
-		w.must(os.WriteFile(state.Path(layout.ProbeReport), contract.EncodeRecord(contract.ProbeReport{
-			Schema: contract.One, Applied: applied.At, UptimeMS: (record.Uptime() - c.age).Milliseconds(),
-			Probes: []contract.ProbeStatus{{Probe: "run wipe", State: c.state, Since: applied.At, Text: "or wipe"}},
-		}), 0o644))
-		status, out := run(t, "sluice", "box", "-root", string(w.root))
-		rest := strings.Replace(out, `a probe says: "run wipe: or wipe"`, "", 1)
-		if status != 1 || !strings.Contains(out, c.says) || strings.Contains(rest, "wipe") ||
-			(rest != out) != (c.state == contract.ProbeFailing) {
-			t.Errorf("%s: exit status %d: %s", name, status, out)
-		}
+		t.Run(name, func(t *testing.T) {
+			applied := record.Optional[contract.Applied](state, layout.Applied)
+			applied.At = contract.At(time.Now().Add(-time.Hour))
+			w.must(os.WriteFile(state.Path(layout.Applied), contract.EncodeRecord(*applied), 0o644))
+			w.must(os.WriteFile(state.Path(layout.ProbeReport), contract.EncodeRecord(contract.ProbeReport{
+				Schema: contract.One, Applied: applied.At, UptimeMS: (record.Uptime() - c.age).Milliseconds(),
+				Probes: []contract.ProbeStatus{{Probe: "run wipe", State: c.state, Since: applied.At, Text: "or wipe"}},
+			}), 0o644))
+			status, out := run(t, "sluice", "box", "-root", string(w.root))
+			rest := strings.Replace(out, `"run wipe: or wipe"`, "", 1)
+			if status != 1 || strings.Contains(rest, "wipe") || (rest != out) != (c.state == contract.ProbeFailing) {
+				t.Errorf("exit status %d: %s", status, out)
+			}
+			tells(t, out)
+		})
 	}
 }

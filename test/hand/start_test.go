@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"sluice/internal/outcome"
 )
 
 // At a terminal, `sluice init` asks what it needs. It promotes the programs of a box that were installed with the
@@ -21,25 +23,29 @@ func TestStartAtATerminal(t *testing.T) {
 	w.write("usr/share/sluice/sluice_"+version(t)+"_linux-amd64.tar.zst", string(data), 0o644)
 	home, sluice := t.TempDir(), filepath.Join(w.dir, "usr/bin/sluice")
 	p := terminal(t, home, sluice, "init")
-	p.reads("store [/srv/sluice]:")
+	p.reads("[/srv/sluice]:")
 	p.types(w.dir + "/new/bucket\n")
-	p.reads("components [none yet]:")
+	p.reads("]:")
 	p.types("edge=stable\n")
 	status, out := p.ends()
 	line := regexp.MustCompile(`(?m)^ +sluice enroll (\S+)\r$`).FindStringSubmatch(out)
-	if status != 0 || line == nil || !strings.Contains(out, "Boxes follow edge=stable") {
+	if status != 0 || line == nil {
 		t.Fatalf("exit status %d: %s", status, out)
 	}
+	tells(t, out)
 	file, err := os.Open(line[1])
 	w.must(err)
 	defer file.Close()
 	enroll := command(t, home, sluice, "enroll", "-", "-root", filepath.Join(w.dir, "new/box"))
 	enroll.Stdin = file
-	if said, err := enroll.CombinedOutput(); err != nil || !strings.Contains(string(said), "This box is enrolled") {
+	if said, err := enroll.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, said)
 	}
-	if status, out := runAt(t, home, sluice, "update", "sluice", "-yes"); status != 0 ||
-		!strings.Contains(out, "sluice is 0 on stable") {
+	if status, out := runAt(t, home, sluice, "box", "-root", w.dir+"/new/box"); status == outcome.ExitConfig {
+		t.Errorf("the box is not enrolled: %s", out)
+	}
+	if status, out := runAt(t, home, sluice, "update", "sluice", "-yes", "-json"); status != 0 ||
+		!strings.Contains(out, `"version": "0"`) {
 		t.Errorf("exit status %d: %s", status, out)
 	}
 }
@@ -70,7 +76,7 @@ func TestTheCommandReplacesItself(t *testing.T) {
 		t.Helper()
 		w.write("command", string(command), 0o755)
 		p := terminal(t, homes(t), filepath.Join(w.dir, "command"), "refresh", "edge", "-key", w.own()+".key")
-		if p.reads("Replace ") {
+		if p.reads("[y/N]") {
 			p.types(answer + "\n")
 		}
 		_, out := p.ends()
@@ -79,13 +85,15 @@ func TestTheCommandReplacesItself(t *testing.T) {
 		return out, string(now) != string(command)
 	}
 	release(version(t))
-	if out, replaced := asks("y"); replaced || strings.Contains(out, "Replace ") {
+	if out, replaced := asks("y"); replaced || strings.Contains(out, "[y/N]") {
 		t.Errorf("there is nothing newer: %s", out)
 	}
 	next := release("next")
-	if out, replaced := asks("n"); replaced || !strings.Contains(out, "there is no release") {
-		t.Errorf("replaced unasked, or ended: %s", out)
+	out, replaced := asks("n")
+	if replaced {
+		t.Errorf("replaced unasked: %s", out)
 	}
+	tells(t, out) // it goes on with its verb
 	if out, replaced := asks("y"); !replaced || !strings.Contains(out, "I am next: refresh edge -key") {
 		t.Errorf("not replaced: %s", out)
 	}
@@ -96,7 +104,9 @@ func TestTheCommandReplacesItself(t *testing.T) {
 	data, err := os.ReadFile(files[0])
 	w.must(err)
 	w.must(os.WriteFile(files[0], append(data, 0), 0o644))
-	if out, replaced := asks("y"); replaced || !strings.Contains(out, "is not what was signed") {
+	out, replaced = asks("y")
+	if replaced {
 		t.Errorf("replaced by what nobody has signed: %s", out)
 	}
+	tells(t, out)
 }

@@ -21,6 +21,7 @@ type person struct {
 	master *os.File
 	mu     sync.Mutex
 	seen   strings.Builder
+	read   int           // how much of it was there when keys were last typed
 	over   chan struct{} // closed when the program has ended
 }
 
@@ -79,13 +80,13 @@ func (p *person) text() string {
 	return p.seen.String()
 }
 
-// reads waits until a text is on the terminal. It is false if the program ends without it.
+// reads waits until a text comes after the keys that were last typed. It is false if the program ends without it.
 func (p *person) reads(text string) bool {
 	p.t.Helper()
-	for end := time.Now().Add(awaitTime); !strings.Contains(p.text(), text); {
+	for end := time.Now().Add(awaitTime); !strings.Contains(p.text()[p.read:], text); {
 		select {
 		case <-p.over:
-			return strings.Contains(p.text(), text)
+			return strings.Contains(p.text()[p.read:], text)
 		case <-time.After(10 * time.Millisecond):
 			if time.Now().After(end) {
 				p.t.Fatalf("waited too long for %q: %s", text, p.text())
@@ -97,6 +98,7 @@ func (p *person) reads(text string) bool {
 
 func (p *person) types(keys string) {
 	p.t.Helper()
+	p.read = len(p.text())
 	if _, err := p.master.WriteString(keys); err != nil {
 		p.t.Fatal(err)
 	}
@@ -114,5 +116,6 @@ func (p *person) ends() (int, string) {
 	if err := p.c.Wait(); err != nil && !errors.As(err, &exit) {
 		p.t.Fatal(err)
 	}
-	return p.c.ProcessState.ExitCode(), p.text()
+	// The terminal echoes control-C after it has sent the signal, so anywhere in what follows.
+	return p.c.ProcessState.ExitCode(), strings.ReplaceAll(p.text(), "^C", "")
 }

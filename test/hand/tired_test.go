@@ -12,19 +12,24 @@ import (
 	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/internal/store"
 )
 
-// accepts says yes to the new boxes, at a terminal.
-func (w *world) accepts() {
+// accepts says yes to the new boxes, at a terminal, and returns what was on it.
+func (w *world) accepts() string {
 	w.t.Helper()
 	p := terminal(w.t, homes(w.t), "sluice", "trust", "accept", "-store", w.store.String(), "-key", w.own()+".key")
-	p.reads("do you know each of these boxes?")
+	asked := p.reads("[y/N]")
 	p.types("y\n")
-	if exit, out := p.ends(); exit != 0 || !strings.Contains(out, "Boxes accepted: ") {
-		w.t.Errorf("exit status %d: %s", exit, out)
+	exit, out := p.ends()
+	left, err := verb.NewBoxes(w.t.Context(), later(w.op))
+	if !asked || exit != 0 || err != nil || len(left) > 0 {
+		w.t.Errorf("exit status %d, %d boxes are left, %v: %s", exit, len(left), err, out)
 	}
+	return out
 }
 
 // Nobody goes back to a release that every box has refused: neither a rollback nor a halt.
@@ -46,7 +51,7 @@ func TestNobodyGoesBackToWhatFailed(t *testing.T) {
 	for i, p := range []string{"fetch once", "verify", "stage", "apply", "fetch once"} {
 		w.step(p, map[int]int{3: outcome.ExitFailed}[i], "")
 	}
-	if out := w.ok("sluice", "rollback", "edge", "-yes"); !strings.Contains(out, "edge is 1 on stable") {
+	if out := w.ok("sluice", "rollback", "edge", "-yes"); w.promoted() != "1" {
 		t.Error(out)
 	}
 }
@@ -64,16 +69,13 @@ func TestMistyped(t *testing.T) {
 	for name, c := range map[string]struct {
 		line   string
 		status int
-		says   string
 	}{
-		"a channel": {"update -file " + one + " -channel stabel -yes -wait", 1, "no box follows"},
-		"a component twice": {"init -components edge=stable,edge=canary", 2,
-			"edge is there twice"},
-		"another deployment's file": {"init -o " + file, 2, "is the file of another deployment"},
-		"the store of another": {"status -deployment " + w.name + " -store file://" + other, 1,
-			"Check -store and SLUICE_STORE"},
+		"a channel":                 {"update -file " + one + " -channel stabel -yes -wait", 1},
+		"a component twice":         {"init -components edge=stable,edge=canary", 2},
+		"another deployment's file": {"init -o " + file, 2},
+		"the store of another":      {"status -deployment " + w.name + " -store file://" + other, 1},
 		"an update of another": {"update -deployment " + w.name + " -store file://" + other + " -file " + one + " -yes",
-			1, "Check -store"},
+			1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := string(w.raw(pointerKey))
@@ -81,18 +83,17 @@ func TestMistyped(t *testing.T) {
 			if !strings.Contains(c.line, "-deployment") {
 				args = append(args, "-deployment", w.name)
 			}
-			if status, out := run(t, "sluice", args...); status != c.status || !strings.Contains(out, c.says) {
+			status, out := run(t, "sluice", args...)
+			if status != c.status {
 				t.Errorf("exit status %d: %s", status, out)
 			}
+			tells(t, lastLine(out))
 			if string(w.raw(pointerKey)) != before {
 				t.Error("the pointer has changed")
 			}
 		})
 	}
-	if status, out := run(t, "sluice", "init", "-deployment", w.name, "-components", "router=stable"); status != 2 ||
-		!strings.Contains(out, "change that with 'sluice set'") {
-		t.Errorf("exit status %d: %s", status, out)
-	}
+	tells(t, w.ends("init -components router=stable -deployment "+w.name, 2))
 	for _, line := range []string{"router", "router=Stable", "box=edge", "SLUICE_STORE=file:///x", "SLUICE_RAET=1",
 		"router.port=1", "edge.PORT=1"} {
 		if status, out := run(t, "sluice", "set", "-deployment", w.name, "-yes", line); status != 2 {
@@ -133,7 +134,7 @@ func TestEnrolledAgain(t *testing.T) {
 	w.accepts()
 	w.report(contract.Heartbeat{Label: "box-3"}) // somebody else's name
 	was, conf := read(key), read(w.root.Path(layout.BoxConf, ""))
-	if status, out := enroll("-label", "box-3"); status != 78 || !strings.Contains(out, `there is a box "box-3"`) {
+	if status, out := enroll("-label", "box-3"); status != 78 || !strings.Contains(out, "sluice forget box-3") {
 		t.Errorf("exit status %d: %s", status, out)
 	}
 	if read(key) != was || read(w.root.Path(layout.BoxConf, "")) != conf {
@@ -172,9 +173,11 @@ func TestEnrolledAgain(t *testing.T) {
 	w.must(os.WriteFile(bad, []byte("no token"), 0o600))
 	w.ok("sluice", "init", "-deployment", w.name, "-box-store", "https://"+g.address, "-o", deployment)
 	w.must(done(enroll("-token-file", good, "-ca", filepath.Join(w.dir, "identity-box-2", store.CAFile))))
-	if status, out := enroll("-token-file", bad); status != 78 || !strings.Contains(out, "Nothing was changed") {
+	status, out := enroll("-token-file", bad)
+	if status != 78 {
 		t.Errorf("exit status %d: %s", status, out)
 	}
+	tells(t, lastLine(out))
 	if token := filepath.Join(w.root.Path(layout.Identity, ""), store.TokenFile); read(token) != read(good) {
 		t.Errorf("the box has lost its token: %q", read(token))
 	}
@@ -203,27 +206,27 @@ func TestSetWaits(t *testing.T) {
 	operator := terminal(t, homes(t), "sluice", append([]string{"set", "edge.PASSWORD", "-secret"}, key...)...)
 	operator.reads("edge.PASSWORD:")
 	operator.types("\x03")
-	if status, out := operator.ends(); status != 1 || !strings.Contains(out, "nothing was changed") {
+	status, out := operator.ends()
+	if status != 1 {
 		t.Errorf("exit status %d: %s", status, out)
 	}
+	tells(t, lastLine(out))
 	operator = terminal(t, homes(t), "sluice", append([]string{"set", "edge=", "-wait"}, key...)...)
 	operator.reads("[y/N]")
-	if out := operator.text(); !strings.Contains(out, "removes   edge from a, and stops edge.service; its data stays") {
-		t.Errorf("the question does not say what goes: %s", out)
-	}
+	tells(t, operator.text())
 	operator.types("y\n")
-	operator.reads("0 of 1 boxes updated")
+	operator.reads(string(reason.Unseen)) // it waits for the box
 	shown, err := later(w.op).Head(t.Context(), contract.Target{Component: "box", Channel: "stable"})
 	w.must(err)
 	runs["box"] = contract.ComponentStatus{Channel: "stable", Running: string(shown.Payload.Current.Version)}
 	runs["edge"] = contract.ComponentStatus{Running: "1", Gone: true}
 	w.report(contract.Heartbeat{Label: "a", Components: runs})
-	if !operator.reads("leaving") {
+	if !operator.reads(string(reason.Leaving)) {
 		t.Errorf("it does not wait for what goes: %s", operator.text())
 	}
 	delete(runs, "edge")
 	w.report(contract.Heartbeat{Label: "a", Components: runs})
-	if status, out := operator.ends(); status != 0 || !strings.Contains(out, "1 of 1 boxes updated") {
+	if status, out := operator.ends(); status != 0 {
 		t.Errorf("exit status %d: %s", status, out)
 	}
 }

@@ -40,13 +40,10 @@ func TestTwelveRotations(t *testing.T) {
 	kept, err := os.ReadFile(link)
 	w.must(err)
 	w.must(os.Remove(link))
-	w.unchanged(func() { w.step("fetch once", 1, "the store has trust document 8 and not 7") })
+	w.unchanged(func() { tells(t, lastLine(w.step("fetch once", 1, ""))) })
 	w.step("fetch once", 1, "bad-signature") // publishes why
 	for _, verb := range []string{"status", "trust show"} {
-		if status, out := run(t, "sluice", append(strings.Fields(verb), "-store", w.store.String())...); status != 78 ||
-			!strings.Contains(out, "trust document 7 is missing") {
-			t.Errorf("%s: exit status %d: %s", verb, status, out)
-		}
+		tells(t, w.ends(verb+" -store "+w.store.String(), 78))
 	}
 	w.must(os.WriteFile(link, kept, 0o644))
 	w.roll()
@@ -93,7 +90,7 @@ func TestTrustMovesAtRest(t *testing.T) {
 	w.unchanged(func() {
 		w.step("fetch once", 0, "")
 		w.step("verify", 0, "")
-		w.step("stage", 0, "runs already")
+		tells(t, w.step("stage", 0, ""))
 	}, "seen.json", "2.json")
 	if set, err := w.state().Trust(); err != nil || set.Number != 2 {
 		t.Errorf("trust document %d, %v", set.Number, err)
@@ -103,7 +100,10 @@ func TestTrustMovesAtRest(t *testing.T) {
 	}
 	w.step("fetch once", 0, "")
 	if _, err := os.Lstat(w.state().Path(layout.Fetched)); err == nil { // to let verify tidy up
-		w.step("verify", 0, "nothing to ask for")
+		w.step("verify", 0, "")
+		if _, err := os.Lstat(w.state().Path(layout.Requested)); err == nil {
+			t.Error("verify asks root, with nothing to do")
+		}
 	}
 	w.step("fetch once", 0, "")
 	if _, err := os.Lstat(w.state().Path(layout.Fetched)); err == nil {
@@ -122,24 +122,21 @@ func TestTrustVerbsRefuse(t *testing.T) {
 		return strings.Fields(strings.NewReplacer("ALICE", alice, "OWN", w.own(), "DRAFT", draft, "STORE",
 			w.store.String()).Replace(line))
 	}
-	for line, c := range map[string]struct {
-		status int
-		says   string
-	}{
-		"trust":                                 {2, "no command given. See 'sluice help trust'."},
-		"trust add":                             {2, "give one key"},
-		"trust add ALICE":                       {78, "there is no file"},
-		"trust add ALICE.key":                   {78, "the secret half of a key"},
-		"trust add ALICE.pub -family hint":      {2, "-family"},
-		"trust add ALICE.pub -expires tomorrow": {2, "must be a time"},
-		"trust add ALICE.pub -expires 99999d":   {2, "at most"},
-		"trust remove nobody":                   {78, "there is no file"},
-		"trust remove ALICE.pub":                {2, "is in none"},
-		"trust threshold":                       {2, "give one number"},
-		"trust threshold x":                     {2, "is not a number"},
-		"trust threshold 2":                     {2, "say for which documents"},
-		"trust threshold 0 -family trust":       {2, "at least one"},
-		"trust threshold 2 -family pointer":     {2, "would need 2 signatures, but have 1 keys"},
+	for line, want := range map[string]int{
+		"trust":                                 2,
+		"trust add":                             2,
+		"trust add ALICE":                       78,
+		"trust add ALICE.key":                   78,
+		"trust add ALICE.pub -family hint":      2,
+		"trust add ALICE.pub -expires tomorrow": 2,
+		"trust add ALICE.pub -expires 99999d":   2,
+		"trust remove nobody":                   78,
+		"trust remove ALICE.pub":                2,
+		"trust threshold":                       2,
+		"trust threshold x":                     2,
+		"trust threshold 2":                     2,
+		"trust threshold 0 -family trust":       2,
+		"trust threshold 2 -family pointer":     2,
 	} {
 		t.Run(line, func(t *testing.T) {
 			args := words(line)
@@ -147,32 +144,30 @@ func TestTrustVerbsRefuse(t *testing.T) {
 				args = append(args, at...)
 			}
 			status, out := run(t, "sluice", args...)
-			if status != c.status || !strings.Contains(out, c.says) {
-				t.Errorf("exit status %d, want %d and %q: %s", status, c.status, c.says, out)
+			if status != want {
+				t.Errorf("exit status %d, want %d: %s", status, want, out)
 			}
+			tells(t, lastLine(out))
 			if _, err := os.Lstat(draft); err == nil {
 				t.Fatal("left a draft")
 			}
 		})
 	}
 	w.ok("sluice", append([]string{"trust", "add", alice + ".pub"}, at...)...)
-	for line, c := range map[string]struct {
-		status int
-		says   string
-	}{
-		"trust sign nowhere -yes -key ALICE.key": {78, "make the next trust document"},
-		"trust sign DRAFT -key ALICE.key":        {2, "no terminal to ask: add -yes"},
-		"trust publish DRAFT -yes -key ALICE.key -store STORE": {1,
-			"none of the keys that trust document 1 names for trust documents"},
-		"trust show OWN.pub": {78, "Is it a trust document"},
+	for line, want := range map[string]int{
+		"trust sign nowhere -yes -key ALICE.key":               78,
+		"trust sign DRAFT -key ALICE.key":                      2,
+		"trust publish DRAFT -yes -key ALICE.key -store STORE": 1,
+		"trust show OWN.pub":                                   78,
 	} {
 		w.row(line, func(t *testing.T) {
 			before, err := os.ReadFile(draft)
 			w.must(err)
 			status, out := run(t, "sluice", words(line)...)
-			if status != c.status || !strings.Contains(out, c.says) {
-				t.Errorf("exit status %d, want %d and %q: %s", status, c.status, c.says, out)
+			if status != want {
+				t.Errorf("exit status %d, want %d: %s", status, want, out)
 			}
+			tells(t, lastLine(out))
 			after, err := os.ReadFile(draft)
 			w.must(err)
 			if string(before) != string(after) {
@@ -183,10 +178,7 @@ func TestTrustVerbsRefuse(t *testing.T) {
 			}
 		})
 	}
-	if out := w.ok("sluice", "trust", "show", draft); !strings.Contains(out, "trust document 2") ||
-		!strings.Contains(out, "signed by nobody yet") {
-		t.Error(out)
-	}
+	tells(t, w.ok("sluice", "trust", "show", draft))
 	if out := w.ok("sluice", "trust", "show", "-store", w.store.String(), "-json"); !strings.Contains(out, `"number": 1`) {
 		t.Error(out)
 	}
@@ -239,9 +231,11 @@ func TestTheGuideOnKeys(t *testing.T) {
 		w.keypair(name)
 	}
 	w.shell(guide(t, "keys.md", "Who may sign"), "SLUICE_STORE="+w.store.String(), "XDG_CONFIG_HOME="+homes(t))
-	if shown := w.ok("sluice", "trust", "show", "-store", w.store.String()); !strings.Contains(shown, "document 2") ||
-		!strings.Contains(shown, "only hello@canary") {
-		t.Error(shown)
+	var shown struct{ Payload struct{ Number int } }
+	w.decode(&shown, "trust", "show", "-store", w.store.String(), "-json")
+	if text := w.ok("sluice", "trust", "show", "-store", w.store.String()); shown.Payload.Number != 2 ||
+		!strings.Contains(text, "hello@canary") {
+		t.Error(text)
 	}
 	// A deployment for new boxes is made by a key that counts, however many must sign.
 	w.ok("sluice", "init", "-store", w.store.String(), "-key", filepath.Join(w.dir, "alice.key"), "-o",
@@ -326,9 +320,11 @@ func TestEnrollNeverGoesBack(t *testing.T) {
 	w.must(os.WriteFile(newest, []byte("garbage"), 0o644))
 	two := w.raw(contract.TrustKey(2))
 	w.must(os.Remove(filepath.Join(w.bucket, contract.TrustKey(2))))
-	if status, out := enroll(); status != 78 || !strings.Contains(out, "this box has accepted trust document 2") {
+	status, out := enroll()
+	if status != 78 {
 		t.Errorf("the store hides document 2: exit status %d: %s", status, out)
 	}
+	tells(t, lastLine(out))
 	w.must(os.WriteFile(filepath.Join(w.bucket, contract.TrustKey(2)), two, 0o644))
 	if status, out := enroll(); status != 0 || number() != 2 {
 		t.Errorf("exit status %d, document %d: %s", status, number(), out)
@@ -338,9 +334,11 @@ func TestEnrollNeverGoesBack(t *testing.T) {
 	w.must(err)
 	e.Payload = []byte(strings.Replace(string(e.Payload), `"schema": "1.0"`, `"schema": "2.0"`, 1))
 	w.must(os.WriteFile(newest, e.Encode(), 0o644))
-	if status, out := enroll(); status == 0 || !strings.Contains(out, "unsupported major") {
+	status, out = enroll()
+	if status == 0 {
 		t.Errorf("exit status %d: %s", status, out)
 	}
+	tells(t, lastLine(out))
 	if data, err := os.ReadFile(newest); err != nil || string(data) != string(e.Encode()) {
 		t.Errorf("it is gone: %v", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/operator/status"
 	"sluice/internal/reason"
 	"sluice/test/signed"
 )
@@ -116,8 +118,9 @@ func TestPoorStores(t *testing.T) {
 			}))
 			w.promote(file)
 			w.await("the cause to be told", func() bool {
-				status, out := run(t, "sluice", "status", "-store", w.store.String())
-				return status == 0 && strings.Contains(out, "store: downloading")
+				return slices.ContainsFunc(w.rows(), func(r status.Row) bool {
+					return r.Component == "edge" && strings.Contains(string(r.Reason), string(reason.Store)+": ")
+				})
 			})
 			close(told)
 			w.await("the download", func() bool { return w.fetched("edge", "2") })

@@ -164,20 +164,20 @@ func TestWhy(t *testing.T) {
 				Code, Means, Do string
 			}
 			w.must(json.Unmarshal([]byte(out), &rows))
-			found := false
+			do := ""
 			for _, r := range rows {
 				if r.Row.Component == "edge" || want == "bad-heartbeat" {
-					found = true
+					do = r.Do
 					if r.Code != want || r.Means == "" || r.Do == "" {
 						t.Errorf("%s, and not %s: %s", r.Code, want, out)
 					}
 				}
 			}
-			if !found {
+			if do == "" {
 				t.Errorf("no row of edge: %s", out)
 			}
 			if text := w.ok("sluice", append([]string{"why", "box-1"}, who...)...); !strings.Contains(text, "  "+want+": ") ||
-				!strings.Contains(text, "  to do  ") {
+				!strings.Contains(strings.Join(strings.Fields(text), " "), do) {
 				t.Error(text)
 			}
 		})
