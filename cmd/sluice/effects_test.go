@@ -1,10 +1,11 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	kept "sluice/test/golden"
+)
 
 func TestATemplateStandsForItsInstances(t *testing.T) {
-	got := unitList([]string{"till@.service", "till@front.service", "web.socket"})
-	if got != "the running instances of till@.service, till@front.service, web.socket" {
-		t.Error(got)
-	}
+	kept.Verbatim(t, unitList([]string{"till@.service", "till@front.service", "web.socket"}))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -22,12 +23,13 @@ func TestFormerSpellingsAreHidden(t *testing.T) {
 		"help status":     "-channel",
 		"status -chanel":  "-channel",
 		"completion bash": "-revoke",
-		"completion zsh":  "-channel:show only this channel'\n\t\t'-check",
+		"completion zsh":  "-channel:.*'\n\t\t'-check",
 		"completion fish": "-a door",
 	} {
 		var out strings.Builder
 		err := program.Run(t.Context(), root(), strings.Fields(line), &out)
-		if said := fmt.Sprint(&out, err); strings.Contains(said, hidden) || !strings.Contains(said, "sluice") {
+		said := fmt.Sprint(&out, err)
+		if regexp.MustCompile(hidden).MatchString(said) || !strings.Contains(said, "sluice") {
 			t.Errorf("sluice %s: %s", line, said)
 		}
 	}

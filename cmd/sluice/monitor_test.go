@@ -22,6 +22,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/store"
+	kept "sluice/test/golden"
 	"sluice/test/signed"
 )
 
@@ -196,15 +197,19 @@ func TestAWatchLooksTwice(t *testing.T) {
 
 func TestMetricsThatCannotBeWritten(t *testing.T) {
 	m, dir := newMonitored(t), t.TempDir()
-	for says, args := range map[string][]string{
-		"leave out words":  {"-fleet-metrics", filepath.Join(dir, "a.prom"), "shop"},
-		"is a folder":      {"-fleet-metrics", dir},
-		"standard output":  {"-fleet-metrics", "-"},
-		"no such file or ": {"-fleet-metrics", filepath.Join(dir, "missing", "a.prom"), "-watch"},
+	for name, args := range map[string][]string{
+		"with words":      {"-fleet-metrics", filepath.Join(dir, "a.prom"), "shop"},
+		"a folder":        {"-fleet-metrics", dir},
+		"standard output": {"-fleet-metrics", "-"},
+		"no folder":       {"-fleet-metrics", filepath.Join(dir, "missing", "a.prom"), "-watch"},
 	} {
-		if err := m.status(args...); outcome.Exit(err) == 0 || !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: %v", args, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			err := m.status(args...)
+			if outcome.Exit(err) == outcome.ExitDone {
+				t.Error("it has succeeded")
+			}
+			kept.Wording(t, err)
+		})
 	}
 	if files, _ := os.ReadDir(dir); len(files) > 0 {
 		t.Errorf("it leaves %v", files)

@@ -2,9 +2,11 @@ package proxy
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
+	"sluice/test/golden"
 	"sluice/test/tinyproxy"
 )
 
@@ -64,7 +66,7 @@ func TestDecode(t *testing.T) {
 	}
 	for _, line := range []string{"http://u:secret@proxy", "u:secret=@proxy", "HTTPS_PROXI=secret", "HTTPS_PROXY"} {
 		_, err := Decode([]byte("\n" + line))
-		if err == nil || !strings.Contains(err.Error(), "line 2") || strings.Contains(err.Error(), "secret") {
+		if golden.Wording(t, err); strings.Contains(fmt.Sprint(err), "secret") {
 			t.Errorf("%s: %v", line, err)
 		}
 	}

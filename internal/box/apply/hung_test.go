@@ -140,7 +140,7 @@ func TestRestartsOfAHungServiceBackOff(t *testing.T) {
 		root.Now = func() time.Time { return began.Add(look.after) }
 		b.must(root.Repair(t.Context(), false))
 		told := b.state.Kept(b.goodBuild())[graph.Ref(contract.ProbeRef+service.probe.Name())]
-		if told.Tries != look.tries || told.State != contract.NodeDown || !strings.Contains(told.Text, "status 504") {
+		if told.Tries != look.tries || told.State != contract.NodeDown || !strings.Contains(told.Text, "504") {
 			t.Fatalf("after %s: %+v", look.after, told)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/test/golden"
 )
 
 func TestSuperseded(t *testing.T) {
@@ -38,18 +39,20 @@ func TestASupersededSetup(t *testing.T) {
 	setup := contract.Result{Outcome: outcome.Applied, At: at(5), TookMS: 2000}
 	for name, c := range map[string]struct {
 		unfit contract.Result
-		want  reason.Text
+		want  reason.Code
 	}{
 		"its values failed": {contract.Result{Outcome: outcome.RolledBack, Reason: "gate: x", At: at(6)},
-			"values: web kept its old values: gate: x"},
-		"while it rolled": {contract.Result{Outcome: outcome.Refused, Reason: "values: y", At: at(4)},
-			"values: web kept its old values: values: y"},
+			reason.Values},
+		"while it rolled":         {contract.Result{Outcome: outcome.Refused, Reason: "values: y", At: at(4)}, reason.Values},
 		"those of the one before": {contract.Result{Outcome: outcome.RolledBack, Reason: "gate: x", At: at(2)}, ""},
 		"they only wait":          {contract.Result{Outcome: outcome.Deferred, Reason: "window: z", At: at(6)}, ""},
 	} {
-		got := Superseded(setup, Aftermath{Unfit: map[contract.Component]contract.Result{"web": c.unfit}})
-		if got.Reason != c.want {
-			t.Errorf("%s: got %q, want %q", name, got.Reason, c.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			got := Superseded(setup, Aftermath{Unfit: map[contract.Component]contract.Result{"web": c.unfit}})
+			if got.Reason.Code() != c.want {
+				t.Errorf("got %q, want %q", got.Reason, c.want)
+			}
+			golden.Verbatim(t, got.Reason)
+		})
 	}
 }

@@ -18,8 +18,8 @@ func TestWhatAnUpdateWaitsForIsToDo(t *testing.T) {
 		v := BoxView{Contact: &contract.Contact{
 			Waits: map[contract.Component]reason.Text{"mail": reason.Of(code, "run this as root").Text()}}}
 		v.component(record.State{Root: layout.Root(t.TempDir()), Name: "mail"})
-		if slices.Contains(v.Todo, "look at mail: "+string(code)) != todo ||
-			strings.Contains(strings.Join(v.Todo, "\n"), "run this") {
+		named := slices.ContainsFunc(v.Todo, func(line string) bool { return strings.HasSuffix(line, "mail: "+string(code)) })
+		if named != todo || strings.Contains(strings.Join(v.Todo, "\n"), "run this") {
 			t.Errorf("%s: %q", code, v.Todo)
 		}
 	}

@@ -761,7 +761,7 @@ func TestDownloadTellsItsProgress(t *testing.T) {
 		b.Box.Rate = 4 * chunk
 		told := 0
 		b.Fetcher.Status = func(format string, args ...any) {
-			if strings.Contains(fmt.Sprintf(format, args...), "downloading") {
+			if strings.Contains(fmt.Sprintf(format, args...), fmt.Sprint(16*chunk)) {
 				told++
 			}
 		}
@@ -944,7 +944,7 @@ func TestHeartbeatThatFails(t *testing.T) {
 		for range 5 {
 			_ = b.Once(context.Background())
 		}
-		if b.store.puts != 1 || strings.Count(b.log.String(), "heartbeat") != 1 {
+		if b.store.puts != 1 || strings.Count(b.log.String(), "level=WARN") != 1 {
 			t.Errorf("%d tries; log: %s", b.store.puts, b.log.String())
 		}
 		b.store.noPut = false

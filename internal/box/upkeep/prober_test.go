@@ -167,9 +167,10 @@ func TestAHungServiceIsTold(t *testing.T) {
 	b.tells("")
 	b.pass(1)
 	ref := b.tells(contract.NodeDown)
-	if ref.Ref != "probe:http "+b.url || !strings.Contains(ref.Text, "status 502") {
+	if ref.Ref != "probe:http "+b.url {
 		t.Errorf("%+v", ref)
 	}
+	golden.Wording(t, ref.Text)
 	b.pass(2 * round)
 	if again := b.tells(contract.NodeDown); again != ref {
 		t.Errorf("the heartbeat changes from %+v to %+v", ref, again)
