@@ -60,6 +60,10 @@ func TestABoxFollowsARestoredBucket(t *testing.T) {
 	if running := f.running("edge"); running != "2" {
 		t.Errorf("the box runs %s, want 2", running)
 	}
+
+	// The operator's home would fill in what the bucket lacks, so a machine without one looks.
+	f.Env = append(f.Env, "XDG_CONFIG_HOME=/srv/elsewhere", "SLUICE_DEPLOYMENT="+Operator+"/deployment.json",
+		"SLUICE_STORE="+url)
 	var status struct {
 		Boxes []struct {
 			Component string `json:"component"`

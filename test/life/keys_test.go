@@ -3,6 +3,7 @@ package life
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"pgregory.net/rapid"
@@ -149,9 +150,19 @@ func (p *player) forget(s *step) {
 	// fetch reports when it starts.
 	p.shell(label, "systemctl reset-failed sluice-fetch && systemctl restart sluice-fetch")
 	other.awaitRows(label, "not to be believed", func(r row) bool { return r.Reason.List().Has(reason.BadSignature) })
+	revoked := p.heartbeatKey(label)
 	p.shell(label, "/srv/sluice enroll /srv/deployment.json")
+	if p.heartbeatKey(label) == revoked {
+		p.Fatalf("%s goes on with the key that was forgotten", label)
+	}
 	other.awaitRows(label, "to be new", func(r row) bool { return r.New && r.Component != "" })
 	other.accept()
+}
+
+func (w *world) heartbeatKey(label string) string {
+	key, err := os.ReadFile(filepath.Join(w.boxes[label].Root, "etc/sluice/identity/heartbeat.key"))
+	w.check(err)
+	return string(key)
 }
 
 // awaitRows waits until status has rows of a box, and all of them fit.
