@@ -58,7 +58,8 @@ func TestLife(t *testing.T) {
 // A player plays steps in the world, and checks each.
 type player struct {
 	*world
-	reality  reality // after the last step
+	reality  reality           // after the last step
+	verdicts map[place]verdict // after the last step
 	listener *listener
 	watch    *watch
 }
@@ -106,6 +107,7 @@ func (p *player) play(s *step) {
 	p.fail("the other operator is told otherwise", wrongVerdicts(p.as(s.operator.other()).status(), s.want.verdicts))
 	p.check(p.watch.last().err)
 	p.reality = now
+	p.verdicts = s.want.verdicts
 }
 
 // patience is how long -wait follows a promote that is known not to end.

@@ -63,7 +63,9 @@ func (p *player) checkPlan(planned []plannedEffect, want expectation, now realit
 			running := p.reality.facts[place{e.Label, c.name}]
 			return running != "" && dropped(want.history[c.name], running)
 		})
-		if len(e.Unsure) > 0 && !unknownBuild {
+		// No heartbeat says which older values a box has kept, so no plan knows whether the next ones restart the server.
+		unknownValues := slices.Contains(p.verdicts[place{e.Label, e.Component}].codes, "values")
+		if len(e.Unsure) > 0 && !unknownBuild && !unknownValues {
 			wrong = append(wrong, fmt.Sprintf("it is unsure of %s on %s", e.Component, e.Label))
 		}
 		if len(e.Refused) > 0 || len(e.Waits) > 0 || e.Window != "" { // no window of this test is open
@@ -76,6 +78,11 @@ func (p *player) checkPlan(planned []plannedEffect, want expectation, now realit
 			said[place{e.Label, unit}] = restarted
 			if len(e.Unsure) > 0 { // then less may restart
 				said[place{e.Label, unit}] = unknown
+			}
+		}
+		for _, c := range components {
+			if c.name == e.Component && len(e.Unsure) > 0 && unknownValues {
+				said[place{e.Label, c.server()}] = unknown
 			}
 		}
 	}
