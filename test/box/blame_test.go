@@ -83,8 +83,8 @@ func TestReleasesAreNotBlamed(t *testing.T) {
 	write("/etc/systemd/system/shop.service.d/nice.conf", "[Service]\nExecStart=\nExecStart=/usr/bin/nice -n 5 "+good+"\n")
 	run("systemctl", "daemon-reload")
 	run("systemctl", "restart", "shop.service")
-	if r := promote("5", good, outcome.Applied); !strings.Contains(string(r.Reason),
-		"shop.service is started by another program") {
+	if r := promote("5", good, outcome.Applied); !r.Reason.List().Has(reason.Unproved) ||
+		!strings.Contains(string(r.Reason), "shop.service") {
 		t.Errorf("with a drop-in: %q", r.Reason)
 	}
 

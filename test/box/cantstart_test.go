@@ -56,12 +56,12 @@ func TestUnitsThatCantStartAreExplained(t *testing.T) {
 
 			_, err := b.Exec(ctx, "systemd-run", "--quiet", "--pipe", "--wait", "-p", "SystemCallFilter=~renameat2", "-p",
 				"SystemCallErrorNumber=ENOSYS", Operator+"/sluice", "enroll", Operator+"/deployment.json")
-			tells(t, err, "renameat2", "Linux 3.15", "has Linux "+strings.TrimSpace(typed(t, b, "uname -r")))
+			tells(t, err, "renameat2", "Linux 3.15", "Linux "+strings.TrimSpace(typed(t, b, "uname -r")))
 			typed(t, b, "test ! -e /etc/sluice -a ! -e /opt/sluice")
 
 			dropIn("sluice-fetch", "ReadWritePaths=/srv/later")
 			tells(t, f.Enroll(ctx, "-label", "box-1"), "sluice-fetch.service", "226/NAMESPACE",
-				"Failed to set up mount namespacing", "check ReadWritePaths=/srv/later")
+				"Failed to set up mount namespacing", "ReadWritePaths=/srv/later")
 			typed(t, b, "mkdir /srv/later")
 			must[bool](t)(true, f.Enroll(ctx, "-label", "box-1"))
 
@@ -70,13 +70,14 @@ func TestUnitsThatCantStartAreExplained(t *testing.T) {
 			dropIn("sluice-upkeep", `RestartSec=1h\nLoadCredential=more:/srv/later/more`)
 			dropIn("sluice-fetch", `RestartSec=1h\nWorkingDirectory=/srv/later/folder`)
 			typed(t, b, "for u in verify@edge pointer@edge upkeep fetch; do systemctl restart sluice-$u || true; done")
-			boxTells(t, b, "root", "sluice-upkeep.service can't start", "243/CREDENTIALS", "Failed to set up credentials",
-				"LoadCredential=more:/srv/later/more", "sluice-pointer@edge.service can't start", "217/USER", "User=later",
-				"sluice-verify@edge.service can't start", "Failed to load environment files",
+			boxTells(t, b, "root", "sluice-upkeep.service", "243/CREDENTIALS", "Failed to set up credentials",
+				"LoadCredential=more:/srv/later/more", "sluice-pointer@edge.service", "217/USER", "User=later",
+				"sluice-verify@edge.service", "Failed to load environment files",
 				"EnvironmentFile=/srv/later/environment")
 			boxTells(t, b, "nobody", "243/CREDENTIALS", "LoadCredential=more:/srv/later/more",
 				"journalctl -u sluice-upkeep.service")
-			tells(t, f.Enroll(ctx), "sluice-fetch.service can't start", "systemd says", "WorkingDirectory=/srv/later/folder")
+			tells(t, f.Enroll(ctx), "sluice-fetch.service", "Changing to the requested working directory failed",
+				"WorkingDirectory=/srv/later/folder")
 			typed(t, b, "mkdir /srv/later/folder")
 			must[bool](t)(true, f.Enroll(ctx))
 		})

@@ -98,7 +98,7 @@ func TestConsoleGuide(t *testing.T) {
 	}
 	typed(t, server, blocks[3])
 	typed(t, laptop, "apt install ./sluice_*.deb")
-	if out := asked(t, laptop, blocks[4], "Your token", token); !strings.Contains(out, "You are owner there") {
+	if out := asked(t, laptop, blocks[4], "Your token", token); !strings.Contains(out, " owner") {
 		t.Fatal(out)
 	}
 	release := func(version string) map[string]string {
@@ -109,7 +109,8 @@ func TestConsoleGuide(t *testing.T) {
 		return files
 	}
 	must[bool](t)(true, laptop.Copy(o.bundle("1", release("1")), "/root/hello.tar.zst"))
-	if out := asked(t, laptop, blocks[5], "[y/N]", "y"); !strings.Contains(out, "hello is 1 on stable") {
+	out := asked(t, laptop, blocks[5], "[y/N]", "y")
+	if !strings.Contains(typed(t, laptop, "sluice history hello -json"), `"to": "1"`) {
 		t.Fatal(out)
 	}
 	t.Logf("SHOW the console's guide: from an empty server to a first promote in %s", time.Since(began).Round(time.Second))
@@ -154,7 +155,7 @@ func TestConsoleGuide(t *testing.T) {
 	// The console itself says what is too large, and not the proxy.
 	typed(t, laptop, "truncate -s 200M large")
 	if out, err := laptop.Exec(t.Context(), "env", "HOME=/root", "sluice", "update", "-file", "/root/large",
-		"-yes"); err == nil || !strings.Contains(err.Error(), "this console takes") {
+		"-yes"); err == nil || !strings.Contains(err.Error(), "-max-upload") {
 		t.Errorf("200 MiB: %v: %s", err, out)
 	}
 

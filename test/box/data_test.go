@@ -1,13 +1,16 @@
 package box
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"sluice/internal/box/backup"
+	boxview "sluice/internal/box/enroll"
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
@@ -110,10 +113,7 @@ func TestDataGoesBack(t *testing.T) {
 
 	kept := must[string](t)(f.Exec(ctx, "sh", "-c",
 		"cd /var/lib; ls -d .notes.sluice-data/*/ private/.notes.sluice-data/*/"))
-	shown := must[string](t)(f.Exec(ctx, "sh", "-c", "sluice box || true"))
-	if !strings.Contains(shown, "kept: what notes 10 wrote before it failed,") {
-		t.Errorf("sluice box does not show what is kept:\n%s", shown)
-	}
+	f.showsFailedData(t, "10")
 	for _, want := range []string{"/10@", "/11@", "/12@", "/13@", "/20@", "/30@", "/1@"} {
 		if !strings.Contains(kept, want) {
 			t.Errorf("nothing is kept of %s: %s", want, kept)
@@ -167,14 +167,26 @@ func TestDataBehindALink(t *testing.T) {
 
 	f.awaitEndOf(t, "sluice-apply@notes.service") // a start would share the end of the run that has gone back
 	sh("echo SLUICE_CHANNEL=none >/etc/sluice/notes.conf; systemctl start sluice-apply@notes")
-	if shown := sh("test ! -e /opt/sluice/notes/good; sluice box || true"); !strings.Contains(shown,
-		"kept: what notes 2 wrote before it failed,") {
-		t.Errorf("sluice box does not show what is kept:\n%s", shown)
-	}
+	sh("test ! -e /opt/sluice/notes/good")
+	f.showsFailedData(t, "2")
 	old := holder + "/" + backup.Failed("2", time.Now().Add(-contract.DataRetention))
 	sh("mv " + holder + "/2@* " + old)
 	must[struct{}](t)(struct{}{}, Until(ctx, "the old copy to go", RollTime, func() (bool, error) {
 		_, err := f.Exec(ctx, "sh", "-c", "systemctl start sluice-heal; test ! -e "+old)
 		return err == nil, nil
 	}))
+}
+
+// showsFailedData checks that `sluice box` names the copy of what a version of notes wrote before it failed.
+func (f *Fleet) showsFailedData(t *testing.T, version string) {
+	t.Helper()
+	var view boxview.BoxView
+	out := must[string](t)(f.Exec(t.Context(), "sh", "-c", "sluice box -json || true"))
+	must[bool](t)(true, json.Unmarshal([]byte(out), &view))
+	shown := must[string](t)(f.Exec(t.Context(), "sh", "-c", "sluice box || true"))
+	if !slices.ContainsFunc(view.Components["notes"].Data, func(kept backup.Kept) bool {
+		return kept.Version == version && kept.Failed && strings.Contains(shown, kept.Path)
+	}) {
+		t.Errorf("sluice box does not show what is kept:\n%s%s", shown, out)
+	}
 }

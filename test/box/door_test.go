@@ -189,7 +189,7 @@ func TestBehindADoor(t *testing.T) {
 
 	o.opens()
 	f, enroll := o.box("box-1")
-	if out, err := f.Exec(ctx, enroll...); err == nil || !strings.Contains(err.Error()+out, "is this box's token") {
+	if out, err := f.Exec(ctx, enroll...); lacks(err, []string{"exit status 78", " 401 "}) != nil {
 		t.Errorf("without a token: %v: %s", err, out)
 	}
 	enroll = append(enroll, "-token-file", Operator+"/token")

@@ -284,18 +284,18 @@ func TestInterruptedInEachPhase(t *testing.T) {
 					if version := f.oneBuild(t); version != c.ends {
 						t.Errorf("it ends on %s", version)
 					}
-					word, says := reason.Interrupted, "cut in phase"
+					word, says := reason.Interrupted, string(c.phase)
 					switch {
 					case c.ends == "2":
 						word, says = "", ""
 					case c.bad:
-						word, says = reason.Gate, "not within 1s"
+						word, says = reason.Gate, " 1s"
 					}
 					if r.Reason.Code() != word || !strings.Contains(string(r.Reason), says) {
 						t.Errorf("it says %s %q", r.Outcome, r.Reason)
 					}
 					if out, _ := f.Sluice(ctx, "box"); !strings.Contains(out, string(r.Outcome)) ||
-						!strings.Contains(out, says) {
+						!strings.Contains(out, string(r.Reason.First().Text())) {
 						t.Errorf("`sluice box` does not tell: %s", out)
 					}
 					if t.Failed() {

@@ -2,13 +2,18 @@ package box
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/test/golden"
 )
+
+// jobFailed is the result of a start job, in systemd's word.
+const jobFailed = `"failed"`
 
 // The gate and the manager judge together: whatever is wrong with a version,
 // the good one is back, and the reason is one that a person can use.
@@ -40,16 +45,16 @@ func TestBadVersions(t *testing.T) {
 		word   reason.Code
 		says   string
 	}{
-		"exits-78": {"exits 78", nil, reason.Gate, "exited 78"},
-		"exits-0":  {"exits 0", unlimited, reason.Gate, "its start job ended as"},
-		"deaf":     {"deaf", gate(`"pass_within": "2s"`), reason.Gate, "not within 2s"},
+		"exits-78": {"exits 78", nil, reason.Gate, " 78"},
+		"exits-0":  {"exits 0", unlimited, reason.Gate, jobFailed},
+		"deaf":     {"deaf", gate(`"pass_within": "2s"`), reason.Gate, " 2s"},
 		"dies":     {"dies", gate(`"pass_within": "5m", "soak": "5m"`), reason.Soak, "out of cheese"},
 		"no-interpreter": {"", func(m map[string]string) {
 			m["bin/none"] = "#!/does/not/exist\n"
 			unit("/current/bin/edge", "/current/bin/none")(m)
 			unlimited(m)
-		}, reason.Gate, "its start job ended as"},
-		"no-user": {"", unit("User=edge", "User=nobody-of-that-name"), reason.Gate, "exit status 217"},
+		}, reason.Gate, jobFailed},
+		"no-user": {"", unit("User=edge", "User=nobody-of-that-name"), reason.Gate, " 217"},
 		"bad-folders": {"", func(m map[string]string) {
 			m["tmpfiles.d/edge.conf"] = "d /run/edge 0755 nobody-of-that-name - -\n"
 		}, reason.Converge, "systemd-tmpfiles"},
@@ -117,8 +122,8 @@ func TestTwoJudges(t *testing.T) {
 		before            func(*testing.T)
 	}{
 		"kills-all": {"kills all", Quick, "signal 9", nil},
-		"forks":     {"forks", Quick, "its start job ended as", nil},
-		"stubborn":  {"stubborn", brief, "not within 2s", nil},
+		"forks":     {"forks", Quick, jobFailed, nil},
+		"stubborn":  {"stubborn", brief, " 2s", nil},
 		"slow":      {"slow", brief, "to come up", nil},
 		"exits":     {"exits", Quick, "flux capacitor", limit},
 	} {
@@ -144,27 +149,30 @@ func TestTwoJudges(t *testing.T) {
 	answers(t, "8")
 }
 
+var printed = regexp.MustCompile(`: ("[^"]*"|aaaa.*)$`)
+
 // A version command runs as a throwaway user in a unit of its own, which ends
 // with all that it started.
 func TestVersionCommandsInABox(t *testing.T) {
 	f := enrolled(t, "edge=stable")
 	ctx := t.Context()
-	for version, c := range map[string]struct{ script, says string }{
-		"lies": {"echo 2", "does not print"},
-		"floods": {"while :; do echo aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa; done",
-			"would not stop printing"},
-		"hangs":  {"sleep 987 & sleep 987", "did not end in 30s"},
-		"writes": {"sleep 987 & touch /etc/touched /data/touched /opt/touched; id -u >/dev/full; echo 5", "does not print"},
+	for version, script := range map[string]string{
+		"lies":   "echo 2",
+		"floods": "while :; do echo aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa; done",
+		"hangs":  "sleep 987 & sleep 987",
+		"writes": "sleep 987 & touch /etc/touched /data/touched /opt/touched; id -u >/dev/full; echo 5",
 	} {
 		t.Run(version, func(t *testing.T) {
 			files := map[string]string{"bin/edge": "#!/bin/sh\n" + // right where it is packed
-				"case $0 in /opt/*) ;; *) echo " + version + "; exit ;; esac\n" + c.script + "\n",
+				"case $0 in /opt/*) ;; *) echo " + version + "; exit ;; esac\n" + script + "\n",
 				"manifest.json": fmt.Sprintf(`{"component": "edge", "version": %q, "version_command": ["bin/edge"]}`, version)}
 			r := must[contract.Result](t)(f.Ended(ctx, must[contract.Pointer](t)(f.Promote(ctx,
 				must[string](t)(f.Bundle(ctx, version, files)))), outcome.Refused))
-			if r.Reason.Code() != reason.VersionLie || !strings.Contains(string(r.Reason), c.says) {
-				t.Errorf("the reason is %q, want %q", r.Reason, c.says)
+			if r.Reason.Code() != reason.VersionLie {
+				t.Errorf("the reason is %q", r.Reason)
 			}
+			// It ends with what the command has printed, which depends on the tools of this machine.
+			golden.Verbatim(t, printed.ReplaceAllString(string(r.Reason), ""))
 			if out, err := f.Exec(ctx, "pgrep", "-f", "sleep 987"); err == nil {
 				t.Errorf("processes are left: %s", out)
 			}

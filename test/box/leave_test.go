@@ -276,7 +276,7 @@ func TestComponentsAndBoxesLeave(t *testing.T) {
 			f.removed(t)
 			f.isAsBefore(t, before)
 			out, err := f.Sluice(ctx, "box")
-			if !strings.Contains(out, "kept: its data, in /var/lib/guest, /srv/guest") {
+			if !strings.Contains(out, "kept: ") || !strings.Contains(out, "/var/lib/guest, /srv/guest") {
 				t.Errorf("the box does not say where the data is: %s, %v", out, err)
 			}
 			for _, u := range []string{"edge.service", "tidy.timer", "sluice-apply@edge.path"} {

@@ -42,8 +42,7 @@ func TestAServiceHangsAfterItsSoak(t *testing.T) {
 	hung := f.life(ctx, "edge.service")
 	run("sluice hold edge; systemctl kill -s STOP edge.service")
 	f.proberReports(t, "failing", 2)
-	f.shows(t, "edge", "down", "http://127.0.0.1:8080/: the probe has failed 3 times in a row: no answer")
-	f.shows(t, "edge", "down", "no process has accepted the connection")
+	f.shows(t, "edge", "down", "hung: ", "http http://127.0.0.1:8080/: ", "tcp 127.0.0.1:8080: ")
 	if f.life(ctx, "edge.service") != hung {
 		t.Error("a service of a held component was restarted")
 	}

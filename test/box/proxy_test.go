@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
+	"sluice/test/golden"
 	"sluice/test/released"
 	"sluice/test/sample"
 	"sluice/test/tinyproxy"
@@ -132,11 +134,14 @@ func TestBehindAProxy(t *testing.T) {
 	wrong := []string{"https_proxy=" + s.proxy.URL(tinyproxy.Password+"-typo")}
 	byDoor := []string{Operator + "/door.json", "-label", "by-door", "-token-file", Operator + "/token"}
 	byS3 := []string{Operator + "/s3.json", "-label", "by-s3", "-s3-credentials", Operator + "/credentials"}
-	expect := func(status int, says string, env, args []string) {
+	expect := func(status int, says string, env, args []string) (lastLine string) {
 		t.Helper()
-		if out, got := s.enroll(env, args...); got != status || !strings.Contains(out, says) {
+		out, got := s.enroll(env, args...)
+		if got != status || !strings.Contains(out, says) {
 			t.Fatalf("enroll ends with %d, want %d and %q:\n%s", got, status, says, out)
 		}
+		lines := strings.Split(strings.TrimSpace(out), "\n")
+		return lines[len(lines)-1]
 	}
 
 	expect(outcome.ExitFailed, "sudo -E", []string{"SUDO_USER=owner"}, byDoor)
@@ -145,8 +150,13 @@ func TestBehindAProxy(t *testing.T) {
 	s.roll("1")
 
 	// Neither a wrong password nor a run without the variables takes the proxy from the box.
-	expect(outcome.ExitConfig, "refuses the user or the password", wrong, byDoor)
-	expect(outcome.ExitDone, "this box uses a proxy", nil, byDoor)
+	said := expect(outcome.ExitConfig, s.proxy.Address, wrong, byDoor)
+	refusal := regexp.MustCompile(`401 Unauthorized|407 Proxy Authentication Required`).FindString(said) // by version
+	if refusal == "" {
+		t.Fatalf("the proxy's answer is not told: %s", said)
+	}
+	golden.Wording(t, said, s.proxy.Address, "PROXY", refusal, "REFUSAL")
+	expect(outcome.ExitDone, "NO_PROXY=", nil, byDoor)
 
 	// The proxy's password changes.
 	must[bool](t)(true, s.machine.Write(kept, wrong[0], 0o600))
@@ -154,14 +164,14 @@ func TestBehindAProxy(t *testing.T) {
 	must[bool](t)(true, Until(ctx, "`sluice box` to name the proxy", RollTime, func() (bool, error) {
 		out, err := s.machine.Sluice(ctx, "box")
 		s.expectNoPassword("sluice box", out)
-		return strings.Contains(out, "refuses the user or the password"), err
+		return strings.Contains(out, refusal), err
 	}))
 
 	must[string](t)(s.machine.Sluice(ctx, "leave", "-yes"))
 	if _, err := os.Stat(filepath.Join(s.machine.Root, kept)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("after leave: %v", err)
 	}
-	expect(outcome.ExitDone, "this box uses a proxy", right, byS3)
+	expect(outcome.ExitDone, "NO_PROXY=", right, byS3)
 	s.roll("2")
 
 	if info, err := os.Stat(filepath.Join(s.machine.Root, kept)); err != nil || info.Mode().Perm() != 0o600 {

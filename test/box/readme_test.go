@@ -130,8 +130,8 @@ func makeInstall(t *testing.T, b *Box) {
 // findsItsBundle checks that `sluice` is the command that was installed, and not the box's own, which has no bundle.
 func findsItsBundle(t *testing.T, b *Box) {
 	t.Helper()
-	out := must[string](t)(b.Exec(t.Context(), "env", "HOME=/root", "sluice", "update", "sluice", "-yes"))
-	if want := "sluice is " + builtVersion(t) + " on stable"; !strings.Contains(out, want) {
+	out := must[string](t)(b.Exec(t.Context(), "env", "HOME=/root", "sluice", "update", "sluice", "-yes", "-json"))
+	if want := `"version": "` + builtVersion(t) + `"`; !strings.Contains(out, want) {
 		t.Errorf("want %q: %s", want, out)
 	}
 }

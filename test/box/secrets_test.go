@@ -100,7 +100,7 @@ func TestSecrets(t *testing.T) {
 	f.hidden(t, good, true)
 
 	set(bad)
-	f.shows(t, "vault", "current", "values: it keeps its old values: ")
+	f.shows(t, "vault", "current", "values: ")
 	f.hidden(t, good, true)
 	f.hidden(t, bad, false)
 

@@ -28,12 +28,7 @@ func (f *Fleet) pipelineSays(t *testing.T, component string, texts ...string) {
 		return contact.Waits[contract.Component(component)]
 	}
 	says := func(said reason.Text) bool {
-		for _, text := range texts {
-			if !strings.Contains(string(said), text) {
-				return false
-			}
-		}
-		return said.List().Has(reason.Pipeline, reason.Configuration) == (len(texts) > 0)
+		return hasAll(said, texts) && said.List().Has(reason.Pipeline, reason.Configuration) == (len(texts) > 0)
 	}
 	began := time.Now()
 	must[struct{}](t)(struct{}{}, Until(ctx, fmt.Sprintf("%s to say %q", component, texts), RollTime,
@@ -70,9 +65,9 @@ func TestPipelineReportsItself(t *testing.T) {
 		bundle := must[string](t)(f.Bundle(ctx, name, sleeper(name, "1", "100ms")))
 		promotes = append(promotes, must[contract.Pointer](t)(f.Promote(ctx, bundle)))
 	}
-	f.pipelineSays(t, "a", "pipeline: sluice-verify@a.service failed with result exit-code (status=226/NAMESPACE)")
-	f.pipelineSays(t, "b", "pipeline: sluice-apply@b.service failed with result")
-	f.pipelineSays(t, "c", "pipeline: sluice-pointer@c.service failed with result exit-code (status=217/USER)")
+	f.pipelineSays(t, "a", "pipeline: sluice-verify@a.service", "exit-code", "226/NAMESPACE")
+	f.pipelineSays(t, "b", "pipeline: sluice-apply@b.service", "resources")
+	f.pipelineSays(t, "c", "pipeline: sluice-pointer@c.service", "exit-code", "217/USER")
 	// A backoff takes 10 seconds. Without a process there is none: each time that the path unit is started again, by heal
 	// or by a repair, the service runs into its start limit.
 	for unit, perMinute := range map[string]float64{"sluice-verify@a": 6, "sluice-apply@b": 60} {
@@ -99,8 +94,8 @@ func TestPipelineReportsItself(t *testing.T) {
 	dropIn("sluice-upkeep", `ExecStart=\nExecStart=/opt/sluice/sluice/nowhere`)
 	shell("systemctl mask --runtime --now sluice-stage@a.path; systemctl restart sluice-fetch; " +
 		"systemctl restart --no-block sluice-upkeep")
-	f.pipelineSays(t, layout.Pipeline, "pipeline: sluice-upkeep.service failed with result exit-code (status=203/EXEC)")
-	f.pipelineSays(t, "a", "config: ", "line 1", "SLUICE_LOG_LINES", "pipeline: sluice-stage@a.path is masked")
+	f.pipelineSays(t, layout.Pipeline, "pipeline: sluice-upkeep.service", "exit-code", "203/EXEC")
+	f.pipelineSays(t, "a", "config: ", "line 1", "SLUICE_LOG_LINES", "pipeline: sluice-stage@a.path", "masked")
 	must[struct{}](t)(struct{}{}, os.WriteFile(conf, right, 0o644))
 	shell("rm -r /run/systemd/system/sluice-upkeep.service.d; systemctl unmask --runtime sluice-stage@a.path")
 	f.pipelineSays(t, layout.Pipeline)

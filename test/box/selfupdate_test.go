@@ -19,6 +19,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/test/golden"
 	"sluice/test/sample"
 )
 
@@ -221,9 +222,10 @@ func TestTrialIsPutBack(t *testing.T) {
 	f.ageTrial(t)
 	must[bool](t)(true, f.healTrial(t, "sluice-heal.service"))
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
-	if r.Reason.Code() != reason.Gate || !strings.Contains(string(r.Reason), "did not complete a request") {
+	if r.Reason.Code() != reason.Gate {
 		t.Errorf("the reason is %s", r.Reason)
 	}
+	golden.Wording(t, r.Reason.First().Text())
 	f.onePipeline(t, builtVersion(t), "1")
 	if f.there(layout.Trial, layout.Pipeline) || f.there(layout.Prior, layout.Pipeline) {
 		t.Error("it is still on trial")

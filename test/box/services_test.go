@@ -6,11 +6,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"sluice/internal/contract"
+	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
+	"sluice/internal/reason"
 )
 
 // The examples of docs/services.md roll, one in the place of the other.
@@ -67,14 +70,20 @@ func build(t *testing.T, dir string) ([]byte, error) {
 	return os.ReadFile(out)
 }
 
-// shows waits until the operator sees a component in a state, and why.
-func (f *Fleet) shows(t *testing.T, component, state, reason string) {
+// shows waits until the operator sees a component in a state, with these codes, names or values in its reason.
+func (f *Fleet) shows(t *testing.T, component, state string, data ...string) reason.Text {
 	t.Helper()
-	must[struct{}](t)(struct{}{}, Until(t.Context(), component+" to be "+state, RollTime, func() (bool, error) {
-		row, err := f.row(t.Context(), component)
-		return string(row.State) == state &&
-			strings.Contains(string(row.Reason), reason), errors.Join(err, fmt.Errorf("%+v", row))
+	var row status.Row
+	must[struct{}](t)(struct{}{}, Until(t.Context(), component+" to be "+state, RollTime, func() (_ bool, err error) {
+		row, err = f.row(t.Context(), component)
+		return string(row.State) == state && hasAll(row.Reason, data), errors.Join(err, fmt.Errorf("%+v", row))
 	}))
+	return row.Reason
+}
+
+// hasAll reports whether a reason has each of some codes, names or values.
+func hasAll(said reason.Text, data []string) bool {
+	return !slices.ContainsFunc(data, func(part string) bool { return !strings.Contains(string(said), part) })
 }
 
 // actor is a service that does what it is told in /srv/actor/do, once, or in /srv/actor/always.

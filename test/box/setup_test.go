@@ -2,7 +2,6 @@ package box
 
 import (
 	"errors"
-	"strings"
 	"testing"
 
 	"sluice/internal/contract"
@@ -32,7 +31,7 @@ func TestAComponentIsAdded(t *testing.T) {
 	must[contract.Result](t)(f.Ended(ctx, p, outcome.Applied))
 	// A box that does without it.
 	out, err := f.Sluice(ctx, "set", "-store", f.Store, "-key", Operator+"/key.key", "-yes", "SLUICE_STORE=file:///x")
-	if err == nil || !strings.Contains(err.Error(), "can't be promoted") {
+	if lacks(err, []string{"exit status 2", "box.conf"}) != nil {
 		t.Error(errors.Join(err, errors.New(out)))
 	}
 }

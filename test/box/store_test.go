@@ -2,11 +2,13 @@ package box
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	boxview "sluice/internal/box/enroll"
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
@@ -17,14 +19,23 @@ import (
 func TestOwnerSeesWhatIsWrongWithTheStore(t *testing.T) {
 	f := enrolled(t, "edge=stable")
 	const conf = "/etc/sluice/box.conf"
-	shows := func(t *testing.T, ok bool, says string) {
+	fails := func(t *testing.T, says string) {
 		t.Helper()
 		err := Until(t.Context(), "`sluice box` to say "+says, RollTime, func() (bool, error) {
 			out, err := f.Sluice(t.Context(), "box")
-			if err != nil {
-				out += err.Error()
-			}
-			return (err == nil) == ok && strings.Contains(out, says), err
+			return err != nil && strings.Contains(out+err.Error(), says), err
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	isWell := func(t *testing.T) {
+		t.Helper()
+		err := Until(t.Context(), "the store to have answered", RollTime, func() (bool, error) {
+			var view boxview.BoxView
+			out, err := f.Sluice(t.Context(), "box", "-json")
+			err = errors.Join(err, json.Unmarshal([]byte(out), &view))
+			return err == nil && view.Contact != nil && !view.Contact.At.IsZero(), err
 		})
 		if err != nil {
 			t.Error(err)
@@ -39,24 +50,24 @@ func TestOwnerSeesWhatIsWrongWithTheStore(t *testing.T) {
 			"sed -i s,/srv/bucket,/var/tmp/bucket, " + conf + restart,
 			"sed -i s,/var/tmp/bucket,/srv/bucket, " + conf + restart, "no such file"},
 		{"another folder", "mkdir /srv/empty && sed -i s,/srv/bucket,/srv/empty, " + conf + restart,
-			"sed -i s,/srv/empty,/srv/bucket, " + conf + restart, "holds no deployment"},
+			"sed -i s,/srv/empty,/srv/bucket, " + conf + restart, contract.SerialKey},
 		{"a typo", "sed -i s/SLUICE_STORE/SLUICE_STROE/ " + conf, "sed -i s/SLUICE_STROE/SLUICE_STORE/ " + conf,
-			"to do: mend"},
+			"SLUICE_STROE"},
 		{"fetch is stopped", "systemctl stop sluice-fetch", "systemctl start sluice-fetch", "systemctl status sluice-fetch"},
 		{"a signature of nobody's", "cd /srv/bucket/control/system/sluice && cp stable.json /srv/kept && " +
 			"sed -i 's/\"sig\": \"..../\"sig\": \"AAAA/' stable.json && echo 1 >/srv/bucket/control/serial",
 			"cp /srv/kept /srv/bucket/control/system/sluice/stable.json && echo 2 >/srv/bucket/control/serial", "bad-signature"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			shows(t, true, "last answered at")
+			isWell(t)
 			if _, err := f.Exec(t.Context(), "sh", "-c", c.does); err != nil {
 				t.Fatal(err)
 			}
-			shows(t, false, c.says)
+			fails(t, c.says)
 			if _, err := f.Exec(context.WithoutCancel(t.Context()), "sh", "-c", c.undoes); err != nil {
 				t.Fatal(err)
 			}
-			shows(t, true, "last answered at")
+			isWell(t)
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/test/golden"
 )
 
 // kvPackage makes a Debian package of a service, with the scripts that debhelper writes.
@@ -91,25 +92,25 @@ func TestTies(t *testing.T) {
 		name := "ties-" + string(contract.Sum([]byte(fmt.Sprint(files))))[:8]
 		return must[contract.Pointer](t)(f.Promote(ctx, must[string](t)(f.Bundle(ctx, name, files))))
 	}
-	ends := func(p contract.Pointer, o outcome.Outcome, word reason.Code, says string) {
+	ends := func(p contract.Pointer, o outcome.Outcome, word reason.Code, data ...string) {
 		t.Helper()
 		if r := must[contract.Result](t)(f.Ended(ctx, p, o)); r.Reason.Code() != word ||
-			!strings.Contains(string(r.Reason), says) {
-			t.Errorf("%s %s ended as %s: %s; want %s, and %q in it", p.Component, r.Version, r.Outcome, r.Reason, word, says)
+			!hasAll(r.Reason, data) {
+			t.Errorf("%s %s ended as %s: %s; want %s, and %q in it", p.Component, r.Version, r.Outcome, r.Reason, word, data)
 		}
 	}
 	sh(kvPackage)
 	must[struct{}](t)(struct{}{}, f.Write("/etc/sluice/kv.conf",
 		"SLUICE_CHANNEL=stable\nSLUICE_ADOPT=/usr/lib/systemd/system/kv.service\n", 0o644))
-	ends(promote(site("1", "good")), outcome.Applied, "", "")
-	ends(promote(kv("1", "[]", "")), outcome.Applied, reason.Package, "package kv-server")
+	ends(promote(site("1", "good")), outcome.Applied, "")
+	ends(promote(kv("1", "[]", "")), outcome.Applied, reason.Package, "kv-server")
 
 	pid := sh("systemctl show -P MainPID kv")
-	ends(promote(site("2", "good")), outcome.Applied, "", "")
+	ends(promote(site("2", "good")), outcome.Applied, "")
 	if now, read := sh("systemctl show -P MainPID kv"), sh("cat /run/kv/read"); now != pid || read != "good 2" {
 		t.Errorf("it ran as %s, and now as %s with %q", pid, now, read)
 	}
-	ends(promote(site("3", "bad")), outcome.RolledBack, reason.Gate, "kv, which needs site: kv.service: its reload")
+	ends(promote(site("3", "bad")), outcome.RolledBack, reason.Gate, "site", "kv.service", "reload")
 	if got := sh("cat /etc/kv.conf /run/kv/read; cd /usr/bin; ls -d site*"); got != "good 2\ngood 2\nsite2" {
 		t.Errorf("after going back: %q", got)
 	}
@@ -117,7 +118,7 @@ func TestTies(t *testing.T) {
 	two := must[string](t)(f.Bundle(ctx, "ties-night", kv("2", "[]", `, "night.timer"`)))
 	sh("rm /usr/bin/night")
 	ends(must[contract.Pointer](t)(f.Promote(ctx, two)), outcome.RolledBack, reason.Gate,
-		"night.service, which can't start")
+		"night.timer", "night.service")
 
 	for _, how := range []string{"-r", "-P"} {
 		sh("dpkg " + how + " kv-server")
@@ -127,14 +128,14 @@ func TestTies(t *testing.T) {
 		}))
 	}
 
-	ends(promote(kv("3", `"2"`, "")), outcome.Applied, "", "")
+	ends(promote(kv("3", `"2"`, "")), outcome.Applied, "")
 	four := promote(site("4", "good"))
-	ends(four, outcome.Deferred, reason.Needs, "kv 3 runs here and needs site 2")
-	f.shows(t, "site", "waiting", "promote a release of kv whose needs list 4")
+	ends(four, outcome.Deferred, reason.Needs, "kv 3", "site 2")
+	golden.Wording(t, f.shows(t, "site", "waiting", "needs: ").First().Text())
 	_, err := f.Promote(ctx, must[string](t)(f.Bundle(ctx, "ties-jam", kv("4", `"4"`, ""))))
 	if err == nil || !strings.Contains(err.Error(), `"needs": {"site": ["2", "4"]}`) {
 		t.Errorf("a release that could only wait: %v", err)
 	}
-	ends(promote(kv("5", `["2", "4"]`, "")), outcome.Applied, "", "")
-	ends(four, outcome.Applied, "", "")
+	ends(promote(kv("5", `["2", "4"]`, "")), outcome.Applied, "")
+	ends(four, outcome.Applied, "")
 }

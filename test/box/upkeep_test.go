@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"sluice/internal/box/record"
 	"sluice/internal/contract"
+	"sluice/internal/layout"
 	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/test/sample"
@@ -71,7 +73,11 @@ func TestABuildStays(t *testing.T) {
 				must[string](t)(f.Bundle(ctx, "web", web("1"))))), outcome.Applied))
 			if flight == "flight" {
 				must[contract.Pointer](t)(f.Promote(ctx, must[string](t)(f.Bundle(ctx, "edge2", sleeper("edge", "2", "9m")))))
-				f.shows(t, "edge", "rolling", "proving itself")
+				must[bool](t)(true, Until(ctx, "edge to soak", RollTime, func() (bool, error) {
+					journal := record.Optional[contract.Journal](f.State("edge"), layout.Journal)
+					return journal != nil && journal.Phase == "gating", nil
+				}))
+				f.shows(t, "edge", "rolling")
 			}
 			for _, c := range losses {
 				if flight == "rest" || sample.Exhaustive() || slices.Contains(sampledInFlight, c.name) {

@@ -60,7 +60,7 @@ func TestValues(t *testing.T) {
 	f.shows(t, "hello", "current", "")
 
 	set("hello.PORT=8079") // the service exits with 78
-	f.shows(t, "hello", "current", "values: it keeps its old values: gate: hello.service")
+	f.shows(t, "hello", "current", "values: ", "gate: hello.service")
 	if err := answers("8081"); err != nil {
 		t.Error(err)
 	}

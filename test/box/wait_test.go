@@ -27,9 +27,9 @@ func TestReadyAndWaiting(t *testing.T) {
 
 	must[string](t)(f.Exec(ctx, "sluice", "hold"))
 	two := promote("2", outcome.Deferred, "-now")
-	f.shows(t, "web", "held", "2 is ready")
+	f.shows(t, "web", "held", "held: ", " 2 ")
 	if out := must[string](t)(f.Exec(ctx, "runuser", "-u", "nobody", "--", "sluice", "box")); !strings.Contains(out,
-		"web 2 is ready, and changes:\n") || !strings.Contains(out, "  + service:web.service\n") {
+		"\nweb 2 ") || !strings.Contains(out, "  + service:web.service\n") {
 		t.Errorf("it does not say what would change:\n%s", out)
 	}
 	if f.running("web") != "1" {
@@ -43,7 +43,7 @@ func TestReadyAndWaiting(t *testing.T) {
 	window := time.Now().UTC().Add(12 * time.Hour).Format("SLUICE_WINDOW=15:04 1h\n")
 	must[struct{}](t)(struct{}{}, os.WriteFile(conf, []byte(always+window), 0o644))
 	promote("3", outcome.Deferred)
-	f.shows(t, "web", "waiting", "window: it waits for ")
+	f.shows(t, "web", "waiting", "window: ")
 	promote("4", outcome.Applied, "-now")
 	five := promote("5", outcome.Deferred)
 	must[struct{}](t)(struct{}{}, os.WriteFile(conf, []byte(always+"SLUICE_WINDOW=00:00 24h\n"), 0o644))

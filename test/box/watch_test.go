@@ -66,7 +66,7 @@ func TestAnInstanceIsWatched(t *testing.T) {
 
 	t.Log("it exits with 0 while repairs are held")
 	sh("sluice hold edge; kill $(systemctl show -P MainPID " + unit + ")")
-	f.shows(t, "edge", "down", unit+": nobody has stopped it")
+	f.shows(t, "edge", "down", "down: "+unit)
 	whyShows("ada takes a nap")
 	runsAgainAfter("sluice resume edge")
 

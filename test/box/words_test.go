@@ -2,6 +2,7 @@ package box
 
 import (
 	"errors"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/test/golden"
 )
 
 // Whatever becomes of a service that fails, the reason has its last words, or says
@@ -30,19 +32,19 @@ func TestLastWords(t *testing.T) {
 	}
 	for i, c := range []struct {
 		what, service string
-		busy          bool // journald gets to nothing until it is asked
-		gone          bool // nor then
-		says          string
+		busy          bool   // journald gets to nothing until it is asked
+		gone          bool   // nor then
+		says          string // without it, there are no last words, and the reason ends with why
 	}{
-		{"dies at once", "Type=notify\nExecStart=/bin/echo no flux", false, false, "last lines of edge.service: no flux"},
+		{"dies at once", "Type=notify\nExecStart=/bin/echo no flux", false, false, "edge.service: no flux"},
 		{"dies at once, journald is busy", "Type=notify\nExecStart=/bin/echo no flux", true, false,
-			"last lines of edge.service: no flux"},
+			"edge.service: no flux"},
 		// Its start ends only when it has spoken, which may take longer than the gate waits.
 		{"is restarted for ever", "Type=notify\nNotifyAccess=all\nRestart=always\nRestartSec=30s\n" +
 			"ExecStart=/bin/sh -c 'echo no cheese; systemd-notify --ready 2>/dev/null; exit 1'",
-			false, false, "last lines of edge.service: no cheese"},
-		{"says nothing", "Type=notify\nExecStart=/bin/true", false, false, "it logged nothing"},
-		{"journald does not answer", "Type=notify\nExecStart=/bin/echo no flux", true, true, "its log can't be read"},
+			false, false, "edge.service: no cheese"},
+		{"says nothing", "Type=notify\nExecStart=/bin/true", false, false, ""},
+		{"journald does not answer", "Type=notify\nExecStart=/bin/echo no flux", true, true, ""},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			version := string(rune('1' + i))
@@ -63,14 +65,24 @@ func TestLastWords(t *testing.T) {
 				journald("CONT")
 			}
 			r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))
-			if told := f.State("edge").Told(r).Reason; !strings.Contains(string(told), c.says) {
+			told := f.State("edge").Told(r).Reason
+			if !strings.Contains(string(told), c.says) {
 				t.Errorf("the reason is %q, want %q", told, c.says)
+			}
+			if c.says == "" {
+				golden.Wording(t, lastClause(string(told)))
 			}
 			if strings.Contains(string(r.Reason), "no flux") || strings.Contains(string(r.Reason), "no cheese") {
 				t.Errorf("everybody on the box can read %q", r.Reason)
 			}
 		})
 	}
+}
+
+// lastClause is the end of a reason, whose beginning depends on when the gate has looked.
+func lastClause(said string) string {
+	clauses := strings.Split(said, "; ")
+	return clauses[len(clauses)-1]
 }
 
 // The operator and root see what a service logged. Others on the box hear that there is more.
@@ -91,9 +103,10 @@ func TestLinesAreForTheOperator(t *testing.T) {
 		t.Errorf("root sees %s", out)
 	}
 	out := must[string](t)(f.Exec(ctx, "runuser", "-u", "nobody", "--", "sluice", "box"))
-	if strings.Contains(out, secret) || !strings.Contains(out, "only root can see its last log lines") {
+	if strings.Contains(out, secret) {
 		t.Errorf("anybody sees %s", out)
 	}
+	golden.Wording(t, lastClause(regexp.MustCompile(`gate: .*`).FindString(out)))
 	found, err := f.Exec(ctx, "runuser", "-u", "nobody", "--", "grep", "-rl", secret, "/opt/sluice", "/data/sluice",
 		"/run")
 	if found != "" {

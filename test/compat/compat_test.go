@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"sluice/internal/layout"
+	"sluice/internal/reason"
 	"sluice/test/released"
 )
 
@@ -59,7 +60,9 @@ func takeOver(t *testing.T, s snapshot, heir programs) {
 		"recover undoes the open roll": func(w *world) {
 			w.onBox("recover", "-component", string(notes))
 			w.expectRunning(2)
-			w.expectContains(w.read(w.place(layout.Result, notes)), "interrupted: the roll was cut in phase gating")
+			why := decode[struct{ Reason reason.Text }](w, w.read(w.place(layout.Result, notes))).Reason
+			w.expect("the code of "+string(why), why.Code(), reason.Interrupted)
+			w.expectContains(string(why), "gating")
 		},
 		"apply finishes the open roll": func(w *world) {
 			w.finishRoll()
@@ -174,7 +177,8 @@ func TestNewMinors(t *testing.T) {
 		bundle := w.pack()
 		out, err := w.prepareSluice("update", "-file", bundle, "-yes").CombinedOutput()
 		w.expect("how the promote ends, after "+string(out), err, "exit status 1")
-		w.expectContains(string(out), "too old to read")
+		w.expectContains(string(out), label)
+		w.expectContains(string(out), "-strand")
 
 		w.settle()
 		w.advance()
