@@ -22,7 +22,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/store"
-	kept "sluice/test/golden"
+	"sluice/test/golden"
 	"sluice/test/signed"
 )
 
@@ -208,7 +208,7 @@ func TestMetricsThatCannotBeWritten(t *testing.T) {
 			if outcome.Exit(err) == outcome.ExitDone {
 				t.Error("it has succeeded")
 			}
-			kept.Wording(t, err)
+			golden.Wording(t, err)
 		})
 	}
 	if files, _ := os.ReadDir(dir); len(files) > 0 {

@@ -20,6 +20,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/ui/consolejob"
+	"sluice/test/golden"
 )
 
 // What people may give through a console is listed in testdata: look at each line that changes. A flag that takes a
@@ -45,7 +46,7 @@ func TestWhatOthersMayGive(t *testing.T) {
 			}
 		})
 	}
-	golden(t, filepath.Join("testdata", "remote.txt"), said.String())
+	golden.File(t, filepath.Join("testdata", "remote.txt"), said.String())
 }
 
 // The user of a console works on the deployment of their token. They don't even hear the names of the others.
@@ -65,13 +66,14 @@ func TestConsoleChoosesTheDeployment(t *testing.T) {
 // Whoever has a token that ends soon hears it in time.
 func TestTokenEnds(t *testing.T) {
 	now := time.Now()
-	for left, says := range map[time.Duration]string{30 * 24 * time.Hour: "", 48 * time.Hour: "ends in 2d"} {
-		job := consolejob.Job{User: contract.Token{Until: contract.At(now.Add(left))}}
-		if got := tokenEnding(job, now); !strings.Contains(got, says) ||
-			(got == "") != (says == "") {
-			t.Errorf("%s before: %q", left, got)
-		}
+	warning := func(left time.Duration) string {
+		user := contract.Token{Until: contract.At(now.Add(left))}
+		return tokenEnding(consolejob.Job{User: user, URL: "https://console.example.com/shops"}, now)
 	}
+	if early := warning(30 * 24 * time.Hour); early != "" {
+		t.Errorf("a month before: %q", early)
+	}
+	golden.Verbatim(t, warning(48*time.Hour))
 }
 
 // find returns the flags of a verb.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,6 +23,7 @@ import (
 	"sluice/internal/program"
 	"sluice/internal/reason"
 	"sluice/internal/ui/screen"
+	"sluice/test/golden"
 )
 
 // The moment of all screens.
@@ -323,7 +323,7 @@ func TestScreens(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			golden(t, filepath.Join("testdata", "screens", name+".txt"), all.String())
+			golden.File(t, filepath.Join("testdata", "screens", name+".txt"), all.String())
 		})
 	}
 }
@@ -355,25 +355,8 @@ func TestPages(t *testing.T) {
 				t.Fatal(err)
 			}
 			body := received.HTML()
-			golden(t, filepath.Join("testdata", "pages", name+".html"), fmt.Sprintf(frame, "shops", body, "now"))
+			golden.File(t, filepath.Join("testdata", "pages", name+".html"), fmt.Sprintf(frame, "shops", body, "now"))
 		})
-	}
-}
-
-// golden compares a text with the one that is kept.
-func golden(t *testing.T, path, text string) {
-	t.Helper()
-	if os.Getenv("GOLDEN") == "new" {
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if text != string(want) {
-		t.Errorf("it shows\n%s", text)
 	}
 }
 

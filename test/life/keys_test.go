@@ -20,11 +20,6 @@ type keyChange struct {
 }
 
 func changeKeys(t *rapid.T, m *model) *step {
-	// A box keeps a release that it has given up with the old signature. New values make it defer that first, and then
-	// count its next failure as the first one, for which the values are blamed. The model does not expect that of it.
-	if _, gaveUp := m.somewhere(t, func(b *machine, c *component) bool { return b.installed[c].failure != nil }); gaveUp {
-		return nil
-	}
 	change := &keyChange{lost: rapid.Bool().Draw(t, "lost")}
 	for _, b := range m.boxes {
 		if !b.held {

@@ -4,6 +4,7 @@ package decide
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"sluice/internal/contract"
@@ -191,6 +192,10 @@ func Conclude(last *contract.Result, r contract.Result) contract.Result {
 	case last.Outcome == outcome.RolledBack && r.Outcome == outcome.Deferred && !wantedAgain(*last, r):
 		r.Outcome, r.Attempt = last.Outcome, last.Attempt
 		r.Reason = contract.Clip(reason.List{last.Reason.First(), r.Reason.First()}.Text())
+	// The next failure will be attempt 1 again. That it is no new one must stay known, or new values get the blame.
+	case last.Outcome == outcome.RolledBack && r.Outcome == outcome.Deferred:
+		others := slices.DeleteFunc(slices.Clone(last.Before), func(e contract.Ended) bool { return e.Equal(r.Tuple) })
+		r.Before = slices.Insert(others[:min(len(others), contract.MaxBefore-1)], 0, last.Ended())
 	}
 	return r
 }

@@ -442,3 +442,14 @@ func TestRest(t *testing.T) {
 		})
 	}
 }
+
+// A failure stays known if the next try has to wait, for a window or for a new signature. It is listed once.
+func TestFailureOutlastsADeferral(t *testing.T) {
+	last := result(outcome.RolledBack, "gate: a", "2", 5, 1)
+	for _, next := range []outcome.Outcome{outcome.Deferred, outcome.RolledBack, outcome.Deferred, outcome.RolledBack} {
+		*last = Conclude(last, *result(next, "gate: b", "2", 5, 0))
+		if len(last.Before) != 1 || last.Before[0].Outcome != outcome.RolledBack || !last.Before[0].Equal(last.Tuple) {
+			t.Fatalf("after it was %s: %+v", next, last.Before)
+		}
+	}
+}

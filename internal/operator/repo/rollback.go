@@ -20,9 +20,8 @@ import (
 func (r Rollback) Goal(p contract.Pointer, rows []status.Row) contract.Version {
 	again := r.WithData && len(p.Payload.WithData) == 0 && len(status.Undone(p.Payload)) > 0 &&
 		slices.ContainsFunc(rows, func(r status.Row) bool {
-			return !r.New && slices.ContainsFunc(r.Endings, func(e contract.Ended) bool {
-				return e.Equal(p.Tuple()) && status.EndedBadly(e)
-			})
+			last := slices.IndexFunc(r.Endings, func(e contract.Ended) bool { return e.Equal(p.Tuple()) })
+			return !r.New && last >= 0 && status.EndedBadly(r.Endings[last])
 		})
 	if r.To == "" && again {
 		return p.Payload.Current.Version

@@ -145,7 +145,7 @@ func (r Row) progressOn(setup setupPromote, release Progress) Progress {
 	earlier := r.ended && r.promoted.Before(setup.promotedAt.Time)
 	last := r.LastEnding()
 	// That it fails again is no news, unless nothing runs in its place.
-	newFailure := r.GaveUp() && earlier && since(last.At) && (r.attempt <= 1 || r.Running == "")
+	newFailure := r.GaveUp() && earlier && since(last.At) && (!r.failedBefore() || r.Running == "")
 	switch {
 	case r.ValuesUntried && r.Held:
 		return Postponed
@@ -175,6 +175,11 @@ func (r Row) progressOn(setup setupPromote, release Progress) Progress {
 		return release
 	}
 	return r.progressOfValues(setup)
+}
+
+// failedBefore reports whether the last try of a promote was not the first that has failed.
+func (r Row) failedBefore() bool {
+	return r.attempt > 1 || len(r.Endings) > 1 && r.Endings[1].Equal(r.Endings[0].Tuple) && EndedBadly(r.Endings[1])
 }
 
 // progressOfValues returns how far the good build has come with the values of a setup.

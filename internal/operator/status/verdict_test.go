@@ -218,6 +218,8 @@ func TestTallyOfASetup(t *testing.T) {
 		"fails once more with them": {running(p, "1").ended(outcome.RolledBack, "gate: x", after).with(func(c *componentOn) {
 			c.Result.Attempt = 2
 		}), ItsValues, done},
+		"fails once more, after a wait": {running(p, "1").ended(outcome.RolledBack, "gate: x", after).with(
+			func(c *componentOn) { c.Result.Before = []contract.Ended{c.Result.Ended()} }), ItsValues, done},
 
 		"is new, and fails":   {running(p, "").ended(outcome.RolledBack, "gate: x", after), ItsChannel, failed},
 		"is promoted nowhere": {running(nil, ""), ItsChannel, done},

@@ -32,6 +32,7 @@ import (
 	"sluice/internal/server/serve"
 	"sluice/internal/store"
 	"sluice/internal/token"
+	"sluice/test/golden"
 )
 
 // A desk is a console whose command is a script. It notes what the console asks it and has it do.
@@ -350,8 +351,8 @@ func TestTakenBack(t *testing.T) {
 	if left := d.console.open()[0].who.Label; left != "bob" {
 		t.Errorf("%s's command goes on", left)
 	}
-	if err := <-said; !strings.Contains(err.Error(), "is no longer valid") &&
-		!strings.Contains(err.Error(), "was taken back") {
+	if err := <-said; !errors.As(err, new(*consoleapi.Refused)) &&
+		!strings.Contains(err.Error(), errTakenBack.Error()) {
 		t.Error(err)
 	}
 }
@@ -491,14 +492,12 @@ func TestUploads(t *testing.T) {
 		if status != 0 || err != nil || out.String() != fmt.Sprintln(limit) {
 			t.Errorf("exit status %d, %v: %s", status, err, out.String())
 		}
-		if _, err := c.Run(t.Context(), consoleapi.Order{Args: []string{arg}}, nil, &out, io.Discard); err == nil ||
-			!strings.Contains(err.Error(), "Run it again") {
-			t.Errorf("a file is taken twice: %v", err)
-		}
+		_, err = c.Run(t.Context(), consoleapi.Order{Args: []string{arg}}, nil, &out, io.Discard)
+		golden.Refusal(t, err, true) // a file is taken once
 		d.empty()
 	})
 	t.Run("one byte more", func(t *testing.T) {
-		if _, err := upload(limit + 1); err == nil || !strings.Contains(err.Error(), fmt.Sprint("more than ", limit)) {
+		if _, err := upload(limit + 1); err == nil || !strings.Contains(err.Error(), fmt.Sprint(limit)) {
 			t.Error(err)
 		}
 		d.empty()
@@ -523,7 +522,7 @@ func TestUploads(t *testing.T) {
 				"--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\n"+strings.Repeat("x", size)+
 				"\r\n--x--\r\n", "Cookie", cookie, "Origin", d.server.URL, "Content-Type", "multipart/form-data; boundary=x")
 			if size == limit && status != http.StatusSeeOther || size > limit && (status != http.StatusRequestEntityTooLarge ||
-				!strings.Contains(said, fmt.Sprint("more than ", limit))) {
+				!strings.Contains(said, fmt.Sprint(limit))) {
 				t.Errorf("%d: %s", status, said)
 			}
 			d.await("the command to end", func() bool { return len(d.console.open()) == 0 })
@@ -551,7 +550,7 @@ func TestUploads(t *testing.T) {
 			answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
 			d.must(err)
 			text, _ := io.ReadAll(answer.Body)
-			if answer.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "did not arrive whole") {
+			if answer.StatusCode != http.StatusBadRequest {
 				t.Errorf("%s: %s", answer.Status, text)
 			}
 			d.empty()
@@ -612,11 +611,13 @@ func TestUploadNames(t *testing.T) {
 
 // Others can help if the disk is full. All else is for the log.
 func TestFailures(t *testing.T) {
-	for says, err := range map[string]error{
-		"disk of the console is full": fmt.Errorf("keeping it: %w", &os.PathError{Op: "write", Err: syscall.ENOSPC}),
-		"its log says why":            errors.New("a secret matter"),
+	for name, err := range map[string]error{
+		"a full disk": fmt.Errorf("keeping it: %w", &os.PathError{Op: "write", Err: syscall.ENOSPC}),
+		"all else":    errors.New("a secret matter"),
 	} {
-		t.Run(says, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
+			says := refused(err).Text
+			golden.Wording(t, says)
 			command, browser := httptest.NewRecorder(), httptest.NewRecorder()
 			fail(command, err)
 			renderError(browser, httptest.NewRequest("GET", "/", nil), visitor{}, err)
@@ -634,7 +635,7 @@ func TestNoDeployment(t *testing.T) {
 	var said strings.Builder
 	c := &Console{Folder: t.TempDir(), Fleets: func() ([]string, error) { return nil, nil },
 		Log: slog.New(slog.NewTextHandler(&said, nil))}
-	if _, err := c.Run(t.Context()); err != nil || !strings.Contains(said.String(), "no deployment yet") {
+	if _, err := c.Run(t.Context()); err != nil || !strings.Contains(said.String(), "level=WARN") {
 		t.Errorf("%v: %s", err, said.String())
 	}
 }
@@ -661,9 +662,9 @@ func TestStop(t *testing.T) {
 	}{
 		"the caller":                   {3, 3, "update", ""},
 		"the caller, who only watches": {0, 0, "status", ""},
-		"the console":                  {3, 3, "update", "Run it again: that is safe\n"},
-		"the console, of a watcher":    {0, 1, "status", "Run it again: that is safe\n"},
-		"the console, of a rollback":   {3, 3, "rollback", "First see 'sluice history'"},
+		"the console":                  {3, 3, "update", consoleapi.Again([]string{"update"}) + "\n"},
+		"the console, of a watcher":    {0, 1, "status", consoleapi.Again([]string{"update"}) + "\n"},
+		"the console, of a rollback":   {3, 3, "rollback", "sluice history"},
 	} {
 		t.Run(who, func(t *testing.T) {
 			want := c
@@ -724,11 +725,11 @@ func TestPages(t *testing.T) {
 	}
 	own := d.server.URL
 	one := browser()
-	if status, page := ask(one, "GET", "/shops/", nil, ""); status != 403 || !strings.Contains(page, "Sign in") {
+	if status, page := ask(one, "GET", "/shops/", nil, ""); status != 403 || !strings.Contains(page, `name="token"`) {
 		t.Errorf("%d %s", status, page)
 	}
 	if status, page := ask(one, "POST", "/", url.Values{"token": {"wrong"}}, own); status != 403 ||
-		!strings.Contains(page, "is not valid here") {
+		!strings.Contains(page, stranger.Error()) {
 		t.Errorf("%d %s", status, page)
 	}
 	if status, page := ask(one, "POST", "/", url.Values{"token": {ann}}, own); status != 200 ||
@@ -744,7 +745,7 @@ func TestPages(t *testing.T) {
 	}
 	status, page := ask(one, "POST", "/shops/run", run, own)
 	job, _, _ := strings.Cut(page, " ")
-	for end := time.Now().Add(awaitTime); !strings.Contains(page, "Yes</button>") && time.Now().Before(end); {
+	for end := time.Now().Add(awaitTime); !strings.Contains(page, `value="y"`) && time.Now().Before(end); {
 		status, page = ask(one, "GET", job, nil, "")
 	}
 	if status != 200 || !strings.Contains(page, "sluice update hello -from canary") {
@@ -761,10 +762,10 @@ func TestPages(t *testing.T) {
 			}
 		}
 	}
-	until("Your answer")
+	until(`name="text"`)
 	answer = url.Values{"text": {"ann"}, "at": {regexp.MustCompile(`name="at" value="(\d+)"`).FindStringSubmatch(page)[1]}}
 	ask(one, "POST", job, answer, own)
-	until("Done.")
+	until(`<p class="good">`)
 	if !strings.Contains(page, "Promote it? [y/N] y\nyou said y") || !strings.Contains(page, "and ann") {
 		t.Error(page)
 	}
@@ -785,13 +786,13 @@ func TestPages(t *testing.T) {
 	old := one.Jar.Cookies(at)
 	ask(one, "POST", "/bye", nil, own)
 	one.Jar.SetCookies(at, old)
-	const gone = "You are not signed in any more. If the console was restarted, it has stopped what ran"
-	if status, page := ask(one, "GET", "/shops/", nil, ""); status != 403 || !strings.Contains(page, gone) ||
-		strings.Contains(page, "not done") {
-		t.Errorf("with an old cookie: %d %s", status, page)
-	}
-	if status, page := ask(one, "POST", job, answer, own); status != 403 || !strings.Contains(page, "This was not done") {
-		t.Errorf("an answer with an old cookie: %d %s", status, page)
+	alert := regexp.MustCompile(`role="alert">(.*)</p>`)
+	for _, request := range [][2]string{{"GET", "/shops/"}, {"POST", job}} { // with an old cookie
+		status, page := ask(one, request[0], request[1], answer, own)
+		if status != http.StatusForbidden {
+			t.Fatalf("%s: %d %s", request[0], status, page)
+		}
+		golden.Wording(t, alert.FindStringSubmatch(page)[1])
 	}
 }
 
@@ -875,7 +876,7 @@ func TestNoRoom(t *testing.T) {
 	d.console.MaxUpload = 1 << 60
 	w := httptest.NewRecorder()
 	d.console.Health().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/healthz", nil))
-	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "has room for") {
+	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), d.console.Folder) {
 		t.Errorf("%d: %s", w.Code, w.Body)
 	}
 }
