@@ -13,12 +13,12 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/setups"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/phrase"
 	"sluice/internal/program"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/ui/screen"
 )
 

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // before is a time before the moment of all screens.

@@ -14,9 +14,9 @@ import (
 
 	"sluice/internal/operator/metrics"
 	"sluice/internal/operator/notify"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/program"
+	"sluice/internal/status"
 	"sluice/internal/store"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 func TestStatusShowsPlatformsWhereBoxesDiffer(t *testing.T) {

@@ -7,10 +7,10 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/forecast"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/phrase"
 	"sluice/internal/program"
+	"sluice/internal/status"
 	"sluice/internal/ui/screen"
 )
 

@@ -17,11 +17,11 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/ui/screen"
 	"sluice/test/golden"
 )

@@ -12,11 +12,11 @@ import (
 
 	"sluice/internal/consoleapi"
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/phrase"
 	"sluice/internal/program"
+	"sluice/internal/status"
 	"sluice/internal/ui/consolejob"
 	"sluice/internal/ui/screen"
 )

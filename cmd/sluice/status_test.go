@@ -9,8 +9,8 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
+	"sluice/internal/status"
 	"sluice/internal/store"
 )
 

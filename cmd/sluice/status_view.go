@@ -6,8 +6,8 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
+	"sluice/internal/status"
 	"sluice/internal/ui/screen"
 )
 

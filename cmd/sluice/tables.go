@@ -10,9 +10,9 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/phrase"
+	"sluice/internal/status"
 	"sluice/internal/ui/screen"
 )
 

@@ -14,12 +14,12 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/phrase"
 	"sluice/internal/program"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/ui/screen"
 )
 

@@ -10,10 +10,10 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/program"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/ui/screen"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // The boxes tell what runs, and the plan what is to run.

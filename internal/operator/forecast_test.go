@@ -17,9 +17,9 @@ import (
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // A planner is an operator with a fleet that consists of heartbeats.

@@ -12,10 +12,10 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/test/signed"
 )

@@ -14,8 +14,8 @@ import (
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
+	"sluice/internal/status"
 )
 
 // History tells what changes of component box have changed.

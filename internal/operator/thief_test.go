@@ -13,10 +13,10 @@ import (
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/rotate"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // The examples of docs/services.md roll, one in the place of the other.

@@ -14,8 +14,8 @@ import (
 	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 	"sluice/test/sample"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 // A name belongs to the box that an operator has accepted: neither another machine with the

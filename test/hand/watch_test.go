@@ -17,8 +17,8 @@ import (
 	"sluice/internal/box/record"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/test/signed"
 )
 

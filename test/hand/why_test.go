@@ -12,7 +12,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 	"sluice/internal/trust"
 	"sluice/test/signed"
 )

@@ -18,7 +18,7 @@ import (
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 const top = "../.."

@@ -18,9 +18,9 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/store"
 )
 

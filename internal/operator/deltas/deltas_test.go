@@ -13,8 +13,8 @@ import (
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )

@@ -9,9 +9,9 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // A move is what boxes run of a component, and what they are to run.

@@ -7,9 +7,9 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/impact"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // An Effect is what a promote does to one component of one box, going by the box's last heartbeat.

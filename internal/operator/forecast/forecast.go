@@ -11,9 +11,9 @@ import (
 	"sluice/internal/impact"
 	"sluice/internal/layout"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // A Request is a promote whose effects are to be found, box by box. Each box may run another release, with other

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // withUnblocked adds to the effects on a box those of other components that have waited for them. An effect that waits

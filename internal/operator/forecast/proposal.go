@@ -15,8 +15,8 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 )
 
 // dataLeft returns the boxes that have left a release so recently that they may still have a copy of its data. It goes

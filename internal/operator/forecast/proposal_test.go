@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 )
 
 // A box has a copy of the data of a release that it has left within a week.

@@ -11,8 +11,8 @@ import (
 	"sluice/internal/impact"
 	"sluice/internal/layout"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // roll returns the effect on a box that is to run a release with the values that are promoted for it.

@@ -7,8 +7,8 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 )
 
 // failedBefore warns if the goal of a rollback had failed on boxes when they had it last.

@@ -6,16 +6,15 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/parallel"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
@@ -23,30 +22,6 @@ import (
 // maxQueued is how many heartbeats may be listed and not read yet. So the listing, a page after the other, goes on
 // while the list of boxes is checked.
 const maxQueued = 1 << 17
-
-// A Heartbeat is a heartbeat from the store, or the reason why it can't be read.
-type Heartbeat struct {
-	Box contract.Label
-	contract.Heartbeat
-	Accepted contract.AcceptedBox // the zero value: no operator has accepted it
-	Written  time.Time            // by this machine's clock; zero if the store does not tell
-	Err      error
-
-	SetupDue time.Time // when it is to begin with a new setup at the latest; zero if there is none
-}
-
-// Age returns how old a heartbeat is, and how far the clock of its box is ahead. The box's own time is used only if the
-// store tells none: a clock that is wrong must not make a silent box look alive, nor the other way round.
-func (b Heartbeat) Age(now time.Time) (age, ahead time.Duration) {
-	if b.Written.IsZero() {
-		age = now.Sub(b.At.Time)
-		return max(age, 0), max(-age, 0)
-	}
-	return max(now.Sub(b.Written), 0), b.At.Sub(b.Written)
-}
-
-// ErrSilent is the error of an accepted box without a heartbeat.
-var ErrSilent = errors.New("it was accepted, and has no heartbeat in the store")
 
 // A verifier checks what boxes say by the keys that they must have.
 type verifier struct {
@@ -59,7 +34,7 @@ type verifier struct {
 // A listedHeartbeat is a heartbeat that the store lists, and what it says.
 type listedHeartbeat struct {
 	store.Entry
-	beat Heartbeat
+	beat status.Heartbeat
 	now  cacheEntry
 }
 
@@ -75,7 +50,7 @@ type Reader struct {
 type rosterFunc func(context.Context) (Roster, error)
 
 // All returns the heartbeats of all boxes. It reads those that were written since the last time.
-func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, error) {
+func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]status.Heartbeat, error) {
 	under := r.conditions()
 	answers, v, listed, err := r.readAll(ctx, accepted)
 	if err != nil {
@@ -84,7 +59,7 @@ func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 	all := cacheContent{cached[contract.Digest]{ETag: listed.ETag, What: listed.Sum},
 		make(map[contract.Label]cacheEntry, len(answers))}
 	fresh := 0
-	beats := make([]Heartbeat, 0, len(answers))
+	beats := make([]status.Heartbeat, 0, len(answers))
 	there := make(map[contract.Label]bool, len(answers))
 	for _, a := range answers {
 		label := a.beat.Box
@@ -106,7 +81,7 @@ func (r Reader) All(ctx context.Context, accepted rosterFunc) ([]Heartbeat, erro
 	r.Cache.keep(ctx, under, all, fresh)
 	for label, box := range listed.Payload.Boxes {
 		if !there[label] {
-			beats = append(beats, Heartbeat{Box: label, Accepted: box, Err: ErrSilent})
+			beats = append(beats, status.Heartbeat{Box: label, Accepted: box, Err: status.ErrSilent})
 		}
 	}
 	return beats, nil
@@ -186,12 +161,12 @@ func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 }
 
 // One reads the heartbeat of one box.
-func (r Reader) One(ctx context.Context, listed Roster, label contract.Label) Heartbeat {
+func (r Reader) One(ctx context.Context, listed Roster, label contract.Label) status.Heartbeat {
 	v := verifier{Reader: r, listed: listed.Boxes}
 	b, _ := v.verify(ctx, store.Entry{Key: contract.StatusKey(label)})
 	if box, there := listed.Payload.Boxes[label]; there && store.IsNotExist(b.Err) {
 		b.Accepted = box
-		b.Err = ErrSilent
+		b.Err = status.ErrSilent
 	}
 	return b
 }
@@ -259,7 +234,7 @@ func (v *verifier) enrolment(ctx context.Context, label contract.Label) (cached[
 
 // verify reads a heartbeat, which is valid if the box that it must be from has signed it. A box that is not accepted
 // must have been enrolled with the deployment file.
-func (v *verifier) verify(ctx context.Context, e store.Entry) (b Heartbeat, now cacheEntry) {
+func (v *verifier) verify(ctx context.Context, e store.Entry) (b status.Heartbeat, now cacheEntry) {
 	b.Box, _ = contract.ParseBoxKey(e.Key, contract.StatusPrefix)
 	keys, unknown := v.keysOf(ctx, b.Box)
 	if unknown == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 // verdictLabels are the values of label verdict.

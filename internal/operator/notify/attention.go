@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
 	"sluice/internal/phrase"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // spreadPause is how long the further boxes of a cause that has spread are collected for one event. After a cut in the

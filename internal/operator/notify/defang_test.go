@@ -6,9 +6,9 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 var defanged = []struct{ name, text, want string }{

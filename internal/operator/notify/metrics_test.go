@@ -10,8 +10,8 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/metrics"
-	"sluice/internal/operator/status"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // Metrics are tested here, on the fleets that the tests of events make.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // severalBoxes is how many boxes must have a trouble for it to be told once more. If the first one is compromised, it

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/test/golden"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/durable"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/userfile"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 )
 
 // maxTold is how many bytes the record of what was told may have: enough for trouble with ten components on each of

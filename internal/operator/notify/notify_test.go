@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 // A notifier that can't write down what it has told says so, and still does not repeat it.

@@ -7,9 +7,9 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
 	"sluice/internal/phrase"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // A promoteRef is a promote by its place in the audit of its pointer: 0 is the current one.

@@ -10,7 +10,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/operator/heartbeats"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 // Reader returns a reader of heartbeats under the snapshot's trust document.
@@ -19,15 +19,15 @@ func (s *Snapshot) Reader() heartbeats.Reader {
 }
 
 // heartbeats returns those of all boxes.
-func (s *Snapshot) heartbeats(ctx context.Context) ([]heartbeats.Heartbeat, error) {
-	return once(&s.beats, func() ([]heartbeats.Heartbeat, error) { return s.Reader().All(ctx, s.Roster) })
+func (s *Snapshot) heartbeats(ctx context.Context) ([]status.Heartbeat, error) {
+	return once(&s.beats, func() ([]status.Heartbeat, error) { return s.Reader().All(ctx, s.Roster) })
 }
 
 // Heartbeat reads that of one box.
-func (s *Snapshot) Heartbeat(ctx context.Context, label contract.Label) (heartbeats.Heartbeat, error) {
+func (s *Snapshot) Heartbeat(ctx context.Context, label contract.Label) (status.Heartbeat, error) {
 	listed, err := s.Roster(ctx)
 	if err != nil {
-		return heartbeats.Heartbeat{}, err
+		return status.Heartbeat{}, err
 	}
 	return s.Reader().One(ctx, listed, label), nil
 }
@@ -36,7 +36,7 @@ func (s *Snapshot) Heartbeat(ctx context.Context, label contract.Label) (heartbe
 // 'sluice set edge=stable' and its next word, it follows edge already. They come with the pointers of
 // what they follow.
 func (s *Snapshot) followers(ctx context.Context,
-	beats []heartbeats.Heartbeat) ([]heartbeats.Heartbeat, status.PointerStates) {
+	beats []status.Heartbeat) ([]status.Heartbeat, status.PointerStates) {
 	pointers := status.PointerStates{}
 	s.readFollowedPointers(ctx, pointers, beats)
 	more := false
@@ -72,9 +72,9 @@ func (s *Snapshot) followers(ctx context.Context,
 
 // TrustedHeartbeats returns the heartbeats that may influence a promote: those of accepted boxes, or of all while
 // nobody has accepted any. An old deployment file is enough to report as a new box.
-func (s *Snapshot) TrustedHeartbeats(ctx context.Context) ([]heartbeats.Heartbeat, error) {
+func (s *Snapshot) TrustedHeartbeats(ctx context.Context) ([]status.Heartbeat, error) {
 	beats, err := s.heartbeats(ctx)
-	accepted := slices.DeleteFunc(slices.Clone(beats), func(b heartbeats.Heartbeat) bool { return b.Accepted.At.IsZero() })
+	accepted := slices.DeleteFunc(slices.Clone(beats), func(b status.Heartbeat) bool { return b.Accepted.At.IsZero() })
 	if len(accepted) > 0 {
 		return accepted, err
 	}
@@ -93,13 +93,13 @@ func (s *Snapshot) Rows(ctx context.Context) ([]status.Row, error) {
 }
 
 // RowsOf returns the state of the boxes with these heartbeats.
-func (s *Snapshot) RowsOf(ctx context.Context, beats []heartbeats.Heartbeat) []status.Row {
+func (s *Snapshot) RowsOf(ctx context.Context, beats []status.Heartbeat) []status.Row {
 	beats, pointers := s.followers(ctx, beats)
 	return status.Rows(beats, pointers, s.Now())
 }
 
 // readFollowedPointers reads the pointers of all that boxes follow, except those that are known.
-func (s *Snapshot) readFollowedPointers(ctx context.Context, known status.PointerStates, beats []heartbeats.Heartbeat) {
+func (s *Snapshot) readFollowedPointers(ctx context.Context, known status.PointerStates, beats []status.Heartbeat) {
 	var targets []contract.Target
 	for _, b := range beats {
 		for name, c := range b.Components {

@@ -8,10 +8,9 @@ import (
 	"strings"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/heartbeats"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/store"
 )
 
@@ -23,7 +22,7 @@ func (s *Snapshot) readable(ctx context.Context, old, p contract.Pointer, manife
 	if had, _ := old.Needs(); !old.PromotedAt.IsZero() && had.Max(step) == had {
 		step = contract.One
 	}
-	return s.CheckBoxesRead(ctx, func(b heartbeats.Heartbeat) bool {
+	return s.CheckBoxesRead(ctx, func(b status.Heartbeat) bool {
 		return b.Components[p.Component].Channel == string(p.Channel)
 	}, Requirement{contract.PointerLadder, step, member}, Requirement{contract.ManifestLadder, manifest, "its bundle"})
 }
@@ -37,7 +36,7 @@ type Requirement struct {
 
 // CheckBoxesRead returns an error that names the boxes which can't read what they need. Every
 // build reads 1.0, so that needs no look at the store.
-func (s *Snapshot) CheckBoxesRead(ctx context.Context, of func(heartbeats.Heartbeat) bool, needs ...Requirement) error {
+func (s *Snapshot) CheckBoxesRead(ctx context.Context, of func(status.Heartbeat) bool, needs ...Requirement) error {
 	needs = slices.DeleteFunc(needs, func(n Requirement) bool { return n.Step.Max(contract.One) == contract.One })
 	if len(needs) == 0 {
 		return nil

@@ -10,9 +10,9 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // Goal returns the release to which a rollback goes: To, or else that of Back. If the last change was a rollback

@@ -15,8 +15,8 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/operator/heartbeats"
 	"sluice/internal/operator/profile"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
@@ -103,7 +103,7 @@ type documents struct {
 	manifests map[contract.Digest]answered[contract.Manifest]
 	setups    map[contract.Digest]answered[readSetup]
 	roster    *answered[heartbeats.Roster]
-	beats     *answered[[]heartbeats.Heartbeat]
+	beats     *answered[[]status.Heartbeat]
 }
 
 // An answered is how a read has ended.

@@ -9,12 +9,11 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/heartbeats"
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
@@ -88,7 +87,7 @@ func Prepare(ctx context.Context, s *repo.Snapshot, d Draft, strand bool) (*Publ
 		return nil, err
 	}
 	if !strand {
-		all := func(heartbeats.Heartbeat) bool { return true }
+		all := func(status.Heartbeat) bool { return true }
 		need := repo.Requirement{Ladder: contract.TrustLadder, Step: p.Set.Document.Payload.Schema, Because: "what it says"}
 		if err := s.CheckBoxesRead(ctx, all, need); err != nil {
 			return nil, err

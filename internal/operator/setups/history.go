@@ -8,7 +8,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 // Changes returns what each change of component box has changed, by its index; nothing of one whose releases

@@ -12,10 +12,10 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/seal"
 	"sluice/internal/secret"
+	"sluice/internal/status"
 )
 
 // Encrypt encrypts the secrets of a setup again: for each box that an operator has accepted and that the line is for,

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 	"sluice/test/golden"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"sluice/internal/operator/deltas"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 // Progress hears of what takes long.

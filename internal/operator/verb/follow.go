@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/internal/store"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/internal/token"
 )

@@ -8,9 +8,8 @@ import (
 	"slices"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/heartbeats"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 	"sluice/internal/store"
 )
 
@@ -43,7 +42,7 @@ func History(ctx context.Context, s *repo.Snapshot, c contract.Component,
 		return cmp.Or(a.At.Compare(b.At.Time), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Channel, b.Channel))
 	})
 	status.CountOutcomes(out, s.RowsOf(ctx, beats), current)
-	unread := func(b heartbeats.Heartbeat) bool { return errors.Is(b.Err, store.ErrTransient) }
+	unread := func(b status.Heartbeat) bool { return errors.Is(b.Err, store.ErrTransient) }
 	if i := slices.IndexFunc(beats, unread); i >= 0 {
 		errs = append(errs, fmt.Errorf("not all boxes are counted: %w", beats[i].Err))
 	}
@@ -56,7 +55,7 @@ func BoxHistory(ctx context.Context, snapshot *repo.Snapshot, label contract.Lab
 	if err != nil {
 		return nil, err
 	}
-	if store.IsNotExist(beat.Err) || errors.Is(beat.Err, heartbeats.ErrSilent) {
+	if store.IsNotExist(beat.Err) || errors.Is(beat.Err, status.ErrSilent) {
 		rows, _ := snapshot.Rows(ctx)
 		return nil, status.UnknownBox(string(label), rows)
 	}

@@ -13,7 +13,7 @@ import (
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 // A Plan is a change of some pointers.

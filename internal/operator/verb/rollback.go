@@ -9,9 +9,9 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // Rollback goes back to an earlier release. With Guard.HaltAfter it does so only once boxes have failed: it takes up

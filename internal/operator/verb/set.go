@@ -14,8 +14,8 @@ import (
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 )
 
 // Set changes what boxes run, and with which values. It promotes a release of component box.

@@ -8,9 +8,9 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/setups"
-	"sluice/internal/operator/status"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/test/signed"
 )

@@ -13,7 +13,7 @@ import (
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/rotate"
-	"sluice/internal/operator/status"
+	"sluice/internal/status"
 )
 
 // Status shows what boxes run, and which of them need a person.

@@ -6,12 +6,11 @@ import (
 	"strings"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/heartbeats"
 	"sluice/internal/operator/repo"
-	"sluice/internal/operator/status"
 	"sluice/internal/outcome"
 	"sluice/internal/seal"
 	"sluice/internal/secret"
+	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/internal/trust"
 )
@@ -26,7 +25,7 @@ func StatusOf(ctx context.Context, s *repo.Snapshot, name string) ([]status.Row,
 			return nil, err
 		}
 		if !store.IsNotExist(b.Err) {
-			rows = s.RowsOf(ctx, []heartbeats.Heartbeat{b})
+			rows = s.RowsOf(ctx, []status.Heartbeat{b})
 		}
 	}
 	if len(rows) > 0 && (rows[0].Label == name || rows[0].Fleet+"/"+rows[0].Label == name) {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/heartbeats"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 )
@@ -31,7 +30,7 @@ func TestWhatCountsAsAFailure(t *testing.T) {
 		{"dependency: x", 9, 1, 0, 0},
 	} {
 		t.Run(fmt.Sprint(c.reason, c.attempt), func(t *testing.T) {
-			b := heartbeats.Heartbeat{Heartbeat: contract.Heartbeat{Label: "box-1", Speaks: contract.Spoken,
+			b := Heartbeat{Heartbeat: contract.Heartbeat{Label: "box-1", Speaks: contract.Spoken,
 				Platform: "linux-amd64",
 				At:       contract.At(time.Now())}}
 			b.Accepted.At = contract.At(time.Unix(1, 0))
@@ -100,7 +99,7 @@ func rolls(c *componentOn) { c.Journal = &contract.JournalBrief{Phase: "gating"}
 // rowsOf returns the rows of component box, which has taken its setup, and of another one.
 func rowsOf(c componentOn) (setup, other Row) {
 	box := running(pointerAt("box", setupPromoted), "2").ended(outcome.Applied, "", setupTaken)
-	b := heartbeats.Heartbeat{Heartbeat: contract.Heartbeat{Label: "a", At: second(looked), Platform: "linux-amd64",
+	b := Heartbeat{Heartbeat: contract.Heartbeat{Label: "a", At: second(looked), Platform: "linux-amd64",
 		Speaks: contract.Spoken, Components: map[contract.Component]contract.ComponentStatus{"box": box.ComponentStatus}}}
 	b.Accepted.At = second(1)
 	now := second(looked).Time

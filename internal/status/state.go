@@ -8,7 +8,6 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/heartbeats"
 	"sluice/internal/outcome"
 	"sluice/internal/phrase"
 	"sluice/internal/reason"
@@ -65,7 +64,7 @@ type observation struct {
 }
 
 // newRow returns the state of one component of a box, with all of its reasons. It does no I/O.
-func newRow(beat heartbeats.Heartbeat, name contract.Component, c contract.ComponentStatus, p *contract.Pointer,
+func newRow(beat Heartbeat, name contract.Component, c contract.ComponentStatus, p *contract.Pointer,
 	now time.Time) Row {
 	age, ahead := beat.Age(now)
 	o := observation{ComponentStatus: c, pointer: p, now: now, age: age, drift: driftOf(c)}
@@ -128,7 +127,7 @@ func LastTurn(p *contract.Pointer) time.Time {
 }
 
 // setupTime returns when the box has taken its setup, or is to take a new one; the zero time if that is not known.
-func setupTime(b heartbeats.Heartbeat, now time.Time) time.Time {
+func setupTime(b Heartbeat, now time.Time) time.Time {
 	result := b.Components[layout.Box].Result
 	if !b.SetupDue.IsZero() || result == nil {
 		return b.SetupDue
@@ -141,7 +140,7 @@ func setupTime(b heartbeats.Heartbeat, now time.Time) time.Time {
 }
 
 // ofBox adds what is wrong with the box as a whole, or between it and a pointer.
-func ofBox(beat heartbeats.Heartbeat, p *contract.Pointer, ahead time.Duration, state State,
+func ofBox(beat Heartbeat, p *contract.Pointer, ahead time.Duration, state State,
 	reasons reason.List) (State, reason.List) {
 	if p != nil && (state == Waiting || state == Behind) {
 		if _, there := p.Payload.Current.For(beat.Platform); !there {
@@ -401,7 +400,7 @@ func rolling(j contract.JournalBrief, now time.Time) reason.Reason {
 }
 
 // TakesSetup reports whether a box is about to take the setup that a pointer promotes, or is taking it.
-func TakesSetup(b heartbeats.Heartbeat, p *contract.Pointer, now time.Time) bool {
+func TakesSetup(b Heartbeat, p *contract.Pointer, now time.Time) bool {
 	age, _ := b.Age(now)
 	seen := observation{ComponentStatus: b.Components[layout.Box], pointer: p, now: now, age: age, due: LastTurn(p)}
 	state, _ := seen.describe()

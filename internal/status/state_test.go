@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/operator/heartbeats"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/store"
@@ -155,7 +154,7 @@ func TestLate(t *testing.T) {
 	p.Payload.Current.Artifacts["linux-amd64"] = contract.Artifact{}
 	for why, late := range map[reason.Text]bool{"needs: x": true, "window: it waits for Sunday 02:00 CET": false} {
 		t.Run(string(why), func(t *testing.T) {
-			b := heartbeats.Heartbeat{Heartbeat: contract.Heartbeat{At: contract.At(now), Platform: "linux-amd64",
+			b := Heartbeat{Heartbeat: contract.Heartbeat{At: contract.At(now), Platform: "linux-amd64",
 				Speaks: contract.Spoken}}
 			r := newRow(b, "edge", contract.ComponentStatus{Channel: "stable", Running: "1", Result: &contract.Result{
 				Tuple: p.Tuple(), Outcome: outcome.Deferred, Reason: why}}, p, now)
@@ -213,7 +212,7 @@ func TestClocks(t *testing.T) {
 		"right, in a store without one": {-1, time.Minute, time.Minute, Current, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := heartbeats.Heartbeat{Heartbeat: contract.Heartbeat{At: contract.At(now.Add(-c.at)), Platform: "linux-amd64",
+			b := Heartbeat{Heartbeat: contract.Heartbeat{At: contract.At(now.Add(-c.at)), Platform: "linux-amd64",
 				Speaks: contract.Spoken}}
 			if c.written >= 0 {
 				b.Written = now.Add(-c.written)
@@ -232,7 +231,7 @@ func TestOldValuesAreNamed(t *testing.T) {
 	now := time.Now()
 	p := &contract.Pointer{Component: "edge", Channel: "stable", PromotedAt: contract.At(now),
 		Payload: contract.PointerPayload{Schema: contract.One, Current: contract.Release{Version: "2"}}}
-	b := heartbeats.Heartbeat{Heartbeat: contract.Heartbeat{At: contract.At(now), Platform: "linux-amd64",
+	b := Heartbeat{Heartbeat: contract.Heartbeat{At: contract.At(now), Platform: "linux-amd64",
 		Speaks: contract.Spoken}}
 	for name, c := range map[string]struct {
 		outcome outcome.Outcome

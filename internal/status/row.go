@@ -11,7 +11,6 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/heartbeats"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/store"
@@ -87,7 +86,7 @@ func (r Row) ChangedKind() bool {
 }
 
 // Rows returns the state of the boxes with these heartbeats, given the pointers of all that they follow.
-func Rows(beats []heartbeats.Heartbeat, pointers PointerStates, now time.Time) []Row {
+func Rows(beats []Heartbeat, pointers PointerStates, now time.Time) []Row {
 	size := 0
 	for _, b := range beats {
 		size += max(1, len(b.Components))
@@ -96,7 +95,7 @@ func Rows(beats []heartbeats.Heartbeat, pointers PointerStates, now time.Time) [
 	for _, b := range beats {
 		if b.Err != nil {
 			state := Unreadable
-			if errors.Is(b.Err, heartbeats.ErrSilent) {
+			if errors.Is(b.Err, ErrSilent) {
 				state = Silent
 			}
 			rows = append(rows, Row{Label: string(b.Box), State: state, New: b.Accepted.At.IsZero(),
@@ -131,7 +130,7 @@ func UnreadableReason(err error) reason.Text {
 	case contract.IsUpgrade(err):
 		r = reason.Of(reason.UpgradeNeeded, "needs a newer sluice: %s", r.Detail)
 	case outcome.CodeOf(err) != "":
-	case errors.Is(err, heartbeats.ErrSilent):
+	case errors.Is(err, ErrSilent):
 		r.Code = reason.Silent
 	case errors.Is(err, store.ErrTransient) || errors.Is(err, store.ErrDenied):
 		r.Code = reason.Store
