@@ -11,7 +11,7 @@ import (
 )
 
 // takesAll are the verbs that take `-deployment all`.
-var takesAll = []string{"update", "rollback", "set", "refresh", "status", "history"}
+var takesAll = []string{"update", "rollback", "set", "pause", "continue", "refresh", "status", "history"}
 
 // everywhere runs a verb for each deployment that this machine knows, with `-deployment all`. Fleets that share a
 // bucket are deployments, each with keys of its own: only this machine can tell whose they are, and not the bucket. So

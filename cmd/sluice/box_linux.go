@@ -19,6 +19,7 @@ import (
 	"sluice/internal/box/apply"
 	"sluice/internal/box/backup"
 	"sluice/internal/box/enroll"
+	"sluice/internal/box/fetch"
 	"sluice/internal/box/record"
 	"sluice/internal/config"
 	"sluice/internal/contract"
@@ -299,7 +300,10 @@ func (b linuxBox) sync(ctx context.Context, args []string) error {
 	if len(known) == 0 {
 		return asOwner(err)
 	}
-	names := known
+	names := slices.Clone(known)
+	if i := slices.Index(names, layout.Box); i > 0 { // first: it may bring values for the others
+		names = slices.Insert(slices.Delete(names, i, i+1), 0, layout.Box)
+	}
 	if only != "" {
 		names = []contract.Component{only}
 	}
@@ -309,6 +313,7 @@ func (b linuxBox) sync(ctx context.Context, args []string) error {
 	for _, name := range names {
 		a := &apply.Applier{State: record.State{Root: b.root, Disk: &durable.Disk{}, Name: name}, Manager: manager,
 			Log: program.Log, Status: program.Status, Now: time.Now, Urgent: true}
+		errs = append(errs, fetch.Hurry(ctx, a.State))
 		staged := userfile.Exists(a.State.Path(layout.StagedRecord))
 		if only != "" && !staged && !userfile.Exists(a.State.Path(layout.Applied)) {
 			return outcome.Unknown("component", name, known, "sluice box")

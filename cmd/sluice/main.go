@@ -65,7 +65,8 @@ var takesComponent = map[string]bool{"update": true, "rollback": true, "refresh"
 func groups() []program.Group {
 	return []program.Group{
 		{Name: "start", Verbs: []*ffcli.Command{initialize(), join(), enrollBox()}},
-		{Name: "release", Verbs: []*ffcli.Command{pack(), update(), rollback(), setVerb(), refresh()}},
+		{Name: "release", Verbs: []*ffcli.Command{pack(), update(), rollback(), setVerb(), pause(), continueVerb(),
+			refresh()}},
 		{Name: "look", Verbs: []*ffcli.Command{statusVerb(), why(), history()}},
 		{Name: "on a box", Verbs: []*ffcli.Command{box(), syncBox(), hold(), resume(), leave()}},
 		{Name: "access", Verbs: []*ffcli.Command{trustVerb(), tokenVerb(), forget()}},

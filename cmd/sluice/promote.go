@@ -22,11 +22,11 @@ import (
 type promoteFlags struct {
 	*access
 	output
-	channel  contract.Channel
-	rollout  verb.Rollout // without what the three below say
-	spread   time.Duration
-	life     life
-	waitJSON bool
+	channel    contract.Channel
+	rollout    verb.Rollout // without what the flags below say
+	spread     time.Duration
+	life, bake life
+	waitJSON   bool
 }
 
 // defaultWait is how long -wait waits for the boxes.
@@ -48,7 +48,8 @@ func newPromoteFlags(command string) *promoteFlags {
 	f.set.BoolVar(&f.rollout.Strand, "strand", false, strandHelp)
 	f.set.BoolVar(&f.rollout.Guard.Wait, "wait", false, "follow the boxes until all have finished; exit 1 if one failed")
 	f.set.BoolVar(&f.waitJSON, "wait-json", false, "as -wait, and print as JSON how it has ended")
-	f.set.DurationVar(&f.rollout.Guard.Timeout, "timeout", defaultWait, "how long -wait and -halt-after follow the boxes")
+	f.set.DurationVar(&f.rollout.Guard.Timeout, "timeout", defaultWait, "how long -wait and -halt-after follow the boxes; unless it is given, "+
+		"they also wait for waves, and -halt-after for the spread")
 	return f
 }
 
@@ -74,13 +75,16 @@ func (f *promoteFlags) newReleaseFlags() {
 		"default: 30s for each box after the first, at most 5m")
 	f.set.BoolVar(&f.plan, "plan", false, "only say what would change and restart, and which box would begin when")
 	f.set.Var(name{&f.rollout.At}, "at", "promote with this `time`, which -plan printed")
-	f.haltFlag(0, "follow the boxes, and roll back once `N` accepted ones have failed")
+	f.haltFlag(0, "follow the boxes, and roll back once `N` accepted ones have failed; it implies waves")
+	f.waveFlags()
 }
 
 // wantedRollout returns what the flags say of how boxes take the promote.
 func (f *promoteFlags) wantedRollout() verb.Rollout {
 	rollout := f.rollout
 	rollout.Life = f.life.Duration
+	rollout.Bake = f.bake.Duration
+	rollout.Guard.Patient = !given(f.set, "timeout")
 	rollout.Guard.Wait = rollout.Guard.Wait || f.waitJSON
 	if given(f.set, "spread") {
 		rollout.Spread = &f.spread
@@ -148,7 +152,9 @@ func (f *promoteFlags) showPromoted(p contract.Pointer) error {
 	if at := p.Payload.ExpiresAt; !at.IsZero() {
 		f.say("It expires at %s, unless you refresh it.\n", at.Format(time.RFC3339))
 	}
-	if p.Payload.Spread > 0 {
+	if len(p.Rollout().Waves) > 0 {
+		f.say("%s\n", wavesPromoted(p))
+	} else if p.Payload.Spread > 0 {
 		f.say("All boxes begin within %s.\n", phrase.Exact(time.Duration(p.Payload.Spread)))
 	}
 	return nil
@@ -156,22 +162,27 @@ func (f *promoteFlags) showPromoted(p contract.Pointer) error {
 
 // showPlan prints what would happen, and when.
 func (f *promoteFlags) showPlan(plan *verb.Plan) error {
-	at := plan.Rollout.At
-	if at.IsZero() {
-		at = contract.At(time.Now())
-	}
+	at := plan.At
 	page := screen.On(os.Stdout)
 	for _, p := range plan.Proposals() {
 		slots := p.Schedule(at.Time)
 		if f.json || f.waitJSON {
-			if err := (output{json: true}).result(map[string]any{"schema": contract.One, "component": p.Component,
-				"channel": p.Channel, "version": p.To, "promoted_at": at, "boxes": slots, "effects": p.Effects}); err != nil {
+			document := map[string]any{"schema": contract.One, "component": p.Component, "channel": p.Channel,
+				"version": p.To, "promoted_at": at, "boxes": slots, "effects": p.Effects}
+			if planned := p.Waves(); planned != nil {
+				document["waves"] = planned
+				document["bake"] = p.Rollout.Bake
+			}
+			if p.Source != nil {
+				document["source"] = p.Source
+			}
+			if err := (output{json: true}).result(document); err != nil {
 				return err
 			}
 			continue
 		}
 		showProposal(page, p, plan.Rollout, time.Now())
-		if p.Spread > 0 {
+		if p.Spread > 0 || p.Waves() != nil {
 			schedule(page, slots, at)
 		}
 	}

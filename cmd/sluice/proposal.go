@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"sluice/internal/contract"
@@ -45,6 +47,9 @@ func showProposal(page *screen.Page, p forecast.Proposal, rollout verb.Rollout, 
 	default:
 		page.Line(screen.Strong, "%s on %s: %s → %s", p.Component, p.Channel, p.From, p.To)
 	}
+	if p.Source != nil {
+		page.Item("so far", "%s", soFar(*p.Source))
+	}
 	page.Item("reaches", "%s", reaches(p))
 	for _, apart := range []struct {
 		name string
@@ -72,12 +77,30 @@ func showProposal(page *screen.Page, p forecast.Proposal, rollout verb.Rollout, 
 	if len(p.Reaches) > 0 {
 		page.Item("begins", "%s", begins(p, rollout))
 	}
+	showWaves(page, p)
 	if rollout.Life != nil && *rollout.Life > 0 {
 		page.Item("expires", "after %s, unless you refresh it", phrase.Exact(*rollout.Life))
 	}
 	for _, text := range allWarnings(p) {
 		page.Item("warning", "%s", text)
 	}
+}
+
+// soFar says what has come of a release on the channel that it is taken from.
+func soFar(record status.Record) string {
+	var parts []string
+	if len(record.Healthy) > 0 {
+		parts = append(parts, "healthy on "+boxes(record.Healthy, maxNamed))
+	}
+	if len(record.Failed) > 0 {
+		parts = append(parts, "failed on "+boxes(record.Failed, maxNamed))
+	}
+	if len(parts) == 0 {
+		parts = append(parts, "no accepted box is healthy on it")
+	} else if record.Others > 0 {
+		parts = append(parts, "no result from "+howMany(record.Others))
+	}
+	return fmt.Sprintf("on %s: %s", record.Channel, strings.Join(parts, "; "))
 }
 
 // dataOf says what a rollback means for the data of the services.
@@ -128,6 +151,8 @@ func begins(p forecast.Proposal, rollout verb.Rollout) string {
 		return "at once, whatever their windows"
 	case len(windows) == 1 && p.AllOf(windows[0].Boxes) && len(p.Changes) == 0:
 		return "only in the window " + windows[0].Items[0]
+	case p.Waves() != nil:
+		text = "in waves, each once the one before is healthy"
 	case p.Spread > 0:
 		text = fmt.Sprintf("one after the other, within %s", phrase.Exact(p.Spread))
 	}
@@ -145,9 +170,16 @@ func begins(p forecast.Proposal, rollout verb.Rollout) string {
 
 // schedule prints which box begins when.
 func schedule(page *screen.Page, slots []forecast.Slot, at contract.Time) {
-	t := screen.Table{Columns: []screen.Column{{Title: "BOX", Gives: true}, {Title: "BEGINS"}}}
+	t := screen.Table{Columns: []screen.Column{{Title: "BOX", Gives: true}, {Title: "WAVE"}, {Title: "BEGINS"}}}
 	for _, s := range slots {
-		t.Rows = append(t.Rows, screen.Row{Cells: []string{string(s.Label), s.At.Local().Format("15:04:05 MST")}})
+		wave, begins := "", s.At.Local().Format("15:04:05 MST")
+		if s.Wave > 0 {
+			wave = strconv.Itoa(s.Wave)
+		}
+		if s.Wave > 1 {
+			begins = "after " + begins
+		}
+		t.Rows = append(t.Rows, screen.Row{Cells: []string{string(s.Label), wave, begins}})
 	}
 	if len(slots) > 0 {
 		page.Table(t)

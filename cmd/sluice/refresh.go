@@ -11,6 +11,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/verb"
 	"sluice/internal/program"
+	"sluice/internal/status"
 )
 
 func refresh() *ffcli.Command {
@@ -36,8 +37,11 @@ func refresh() *ffcli.Command {
 		if out.plan {
 			return errors.Join(unplanned, showRefreshPlan(out, plan))
 		}
-		renewed, err := plan.Commit(ctx)
-		for _, head := range renewed {
+		result, err := plan.Commit(ctx)
+		for _, head := range result.Completed {
+			out.say("The rollout of %s is complete.\n", status.ReleaseName(head.Pointer))
+		}
+		for _, head := range result.Renewed {
 			err = errors.Join(err, showRefreshed(out, head.Pointer))
 		}
 		return errors.Join(unplanned, err)
@@ -46,7 +50,8 @@ func refresh() *ffcli.Command {
 		ShortUsage: "sluice refresh [COMPONENT [-channel stable]] [-expires 14d] [-plan]", FlagSet: a.set,
 		LongHelp: "Signs the pointer again with a new expiry time. Its lifetime stays the same, unless -expires gives " +
 			"another. No box changes what it runs. Without COMPONENT it renews every pointer that expires, or " +
-			"those of one channel if -channel is given.\n\n" +
+			"those of one channel if -channel is given. It also signs rollouts as complete whose waves have all passed: a " +
+			"box that comes later then needs no witness.\n\n" +
 			"Without both it also removes releases from the store that no pointer has named for 90 days. Their " +
 			"digests stay, so that no version comes back with other bytes.",
 		Exec: run}
@@ -58,10 +63,16 @@ func showRefreshPlan(out output, plan *verb.RefreshPlan) error {
 		targets = append(targets, head.Target())
 		out.say("To renew: %s\n", expiry(head.Pointer))
 	}
+	completes := []contract.Target{}
+	for _, head := range plan.Completes {
+		completes = append(completes, head.Target())
+		out.say("To sign as complete: the rollout of %s\n", status.ReleaseName(head.Pointer))
+	}
 	if plan.Collects {
 		out.say("To remove: releases that no pointer has named for 90 days\n")
 	}
-	return out.result(map[string]any{"schema": contract.One, "renews": targets, "removes_old_releases": plan.Collects})
+	return out.result(map[string]any{"schema": contract.One, "renews": targets, "completes": completes,
+		"removes_old_releases": plan.Collects})
 }
 
 func showRefreshed(out output, p contract.Pointer) error {

@@ -90,7 +90,8 @@ func (f *setFlags) show(ctx context.Context, scope verb.SetupScope) error {
 	if f.rollout.Urgent {
 		tell("warning: -now alone changes nothing. For values that wait, give one of them again with it")
 	}
-	warnUnused(f.set, "without a line to set", "at", "expires", "halt-after", "spread", "strand", "wait", "wait-json")
+	warnUnused(f.set, "without a line to set", "at", "bake", "expires", "halt-after", "spread", "strand", "wait",
+		"wait-json", "waves")
 	channel, setup := promoted.Head.Channel, promoted.Shown(scope.Box)
 	if f.json {
 		sections := map[string]map[string]string{}
@@ -107,7 +108,7 @@ func (f *setFlags) show(ctx context.Context, scope verb.SetupScope) error {
 		showSetupPage(page, channel, setup, kinds)
 		return showResult(page)
 	}
-	switch text := strings.TrimSpace(string(setup.Encode())); {
+	switch text := strings.TrimSpace(string(setup.Lines())); {
 	case text != "":
 		program.PrintLines(strings.Split(text, "\n"))
 	case scope.Box != "":

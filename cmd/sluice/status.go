@@ -66,6 +66,7 @@ func (f *statusFlags) run(ctx context.Context, words []string) error {
 	f.nameOtherFleets(s.Home)
 	_, remote := caller()
 	request := verb.Status{Words: words, Channel: f.channel, Remote: remote || f.html != ""}
+	request.Suggest = !request.Remote && !f.json && !f.check && !f.watch
 	switch {
 	case f.html != "":
 		return f.publish(ctx, s.Repo, request)
@@ -101,7 +102,11 @@ func (f *statusFlags) print(view statusView, err error) error {
 		return err
 	}
 	if f.json {
-		err = program.PrintJSON(contract.EncodeJSON(map[string]any{"schema": contract.One, "boxes": view.Rows}))
+		document := map[string]any{"schema": contract.One, "boxes": view.Rows}
+		if len(view.Rollouts) > 0 {
+			document["rollouts"] = view.Rollouts
+		}
+		err = program.PrintJSON(contract.EncodeJSON(document))
 		for _, line := range view.Expiries {
 			tell(line)
 		}

@@ -57,6 +57,7 @@ func (v statusView) terminal(p *screen.Page, troubles [][]status.Row, rest []sta
 	if !v.all && len(rest) > few {
 		section(p, "", streamTable(v.Streams, v.now, v.PastDays, false))
 	}
+	showRollouts(p, v.Rollouts, v.now)
 	if c := status.Count(v.Rows); c.Boxes > 0 {
 		p.Line(screen.Strong, "%s", c)
 	}
@@ -70,6 +71,7 @@ func (v statusView) browser(p *screen.Page, troubles [][]status.Row, rest []stat
 	if c := status.Count(v.Rows); c.Boxes > 0 {
 		p.Summary(tones[c.Worst()], c.String())
 	}
+	showRollouts(p, v.Rollouts, v.now)
 	if v.all {
 		troubles = append(troubles, apart(rest)...)
 	}

@@ -43,7 +43,8 @@ func update() *ffcli.Command {
 		"if the channel's pointer has no trusted signature, or is a replay, replace it by a new one without history")
 	return &ffcli.Command{Name: "update", ShortHelp: "promote a release",
 		ShortUsage: "sluice update [COMPONENT] [-version V | -file BUNDLE] [-channel stable] [-spread 5m | -now] " +
-			"[-expires 14d] [-plan] [-wait] [-halt-after N]\n  sluice update COMPONENT -from canary [-min-age 72h]",
+			"[-waves 1,10%,50% [-bake 10m]] [-expires 14d] [-plan] [-wait] [-halt-after N]\n" +
+			"  sluice update COMPONENT -from canary [-min-age 72h]",
 		FlagSet: set,
 		LongHelp: "Promotes your own bundles (-file), a vendor's release (-releases): all its components, or only " +
 			"COMPONENT, or what another channel has (-from). All of a vendor's bundles are downloaded and checked against " +

@@ -65,13 +65,14 @@ type waitOutcome struct {
 	Left      int                `json:"left"`
 	Lost      int                `json:"lost"`
 	Boxes     []status.Row       `json:"boxes"`
+	Rollout   *status.Rollout    `json:"rollout,omitzero"`
 }
 
 func outcomeOf(f *verb.Followed) waitOutcome {
 	t := f.Tally
 	return waitOutcome{Component: f.Component, Channel: f.Channel, Version: f.Payload.Current.Version, Ending: f.Ending,
 		BackTo: f.Back.Payload.Current.Version, Done: t.Done, Failed: t.Failed, Held: t.Held, Left: t.Left, Lost: t.Lost,
-		Boxes: append([]status.Row{}, t.Rows...)}
+		Boxes: append([]status.Row{}, t.Rows...), Rollout: f.Rollout}
 }
 
 // failure returns the error for an ending, which decides the exit status.
@@ -80,6 +81,9 @@ func (f *promoteFlags) failure(followed *verb.Followed, guard verb.Guard) error 
 		return &outcome.Error{Outcome: outcome.Deferred, Code: reason.Late, Err: fmt.Errorf(format, args...)}
 	}
 	release, tally := status.ReleaseName(followed.Pointer), followed.Tally
+	if followed.Stopped() { // a receipt may come before its heartbeat
+		tally.Failed = max(tally.Failed, len(followed.Rollout.Failed))
+	}
 	switch followed.Ending {
 	case verb.EndingDone:
 		return nil
@@ -93,6 +97,10 @@ func (f *promoteFlags) failure(followed *verb.Followed, guard verb.Guard) error 
 	case verb.EndingNoBoxes:
 		return fmt.Errorf("%s: no box follows this channel", release)
 	case verb.EndingFailed:
+		if followed.Stopped() {
+			return fmt.Errorf("%s has failed on %s, so its rollout has stopped. To go back: %s", release,
+				status.Some(followed.Rollout.Failed), f.rollbackCommand(followed.Target()))
+		}
 		if tally.Failed == tally.Down {
 			return fmt.Errorf("%s: a service is down with it on %s. To go back: %s", release, howMany(tally.Down),
 				f.rollbackCommand(followed.Target()))
@@ -113,7 +121,7 @@ func (f *promoteFlags) failure(followed *verb.Followed, guard verb.Guard) error 
 // withNextStep adds to a failure how to go on watching, if boxes may yet fail.
 func (f *promoteFlags) withNextStep(failure error, followed *verb.Followed) error {
 	switch {
-	case failure == nil || followed.Ending == verb.EndingHalted || followed.Settled():
+	case failure == nil || followed.Ending == verb.EndingHalted || followed.Settled() || followed.Stopped():
 		return failure
 	case followed.Ending == verb.EndingSuperseded:
 		return fmt.Errorf("%w. This command does not watch the new one: see 'sluice status -watch'", failure)
@@ -124,7 +132,11 @@ func (f *promoteFlags) withNextStep(failure error, followed *verb.Followed) erro
 	if f.rollout.Urgent {
 		flags = append(flags, "-now")
 	}
-	return fmt.Errorf("%w. Nobody rolls it back now if boxes fail. To guard it again: %s", failure,
+	left := "Nobody rolls it back now if boxes fail"
+	if len(followed.Pointer.Rollout().Waves) > 0 {
+		left = "If a wave fails, the rollout still stops, but nobody rolls it back"
+	}
+	return fmt.Errorf("%w. %s. To guard it again: %s", failure, left,
 		f.rollbackCommand(followed.Target(), flags...))
 }
 
@@ -155,6 +167,9 @@ func showFollowed(page *screen.Page, f *verb.Followed, now time.Time) {
 	what, n, p := status.ReleaseName(f.Pointer), f.Tally, f.Pointer
 	if !page.Moves {
 		page.Line(screen.Plain, "%s: %s", what, n)
+		if r := f.Rollout; r != nil && r.State != status.RolloutOpen {
+			page.Line(screen.Plain, "%s: %s", what, r.Describe(time.Time{}))
+		}
 		blocked := slices.DeleteFunc(n.InOrder(p), func(r status.Row) bool { return !r.Blocked() })
 		for _, same := range status.Troubles(blocked) {
 			page.Line(screen.Plain, "%s: %s", names(same), same[0].Note())
@@ -167,6 +182,9 @@ func showFollowed(page *screen.Page, f *verb.Followed, now time.Time) {
 	}
 	page.Line(screen.Strong, "%s%s", what, left)
 	page.Line(screen.Plain, "%s", n)
+	if r := f.Rollout; r != nil && r.State != status.RolloutOpen {
+		page.Line(rolloutTones[r.State], "%s", r.Describe(now))
+	}
 	t := screen.Table{Most: noteLines, Columns: []screen.Column{{Title: "BOX", Gives: true}, {Title: "STATE", Toned: true},
 		{Title: "", Gives: true}}}
 	for _, r := range n.InOrder(p) {
@@ -176,6 +194,8 @@ func showFollowed(page *screen.Page, f *verb.Followed, now time.Time) {
 			continue
 		case r.Verdict().Health == status.NeedsPerson, r.Blocked():
 			row.Notes = []string{r.Note()}
+		case r.Code() == reason.Spread && (p.Payload.Rollout != nil || r.Reason.List().Has(reason.Turn)):
+			row.Cells[2] = "waits for its turn"
 		case r.Code() == reason.Spread && begins.After(now):
 			row.Cells[2] = "begins " + phrase.When(begins, now)
 		case r.Code() == reason.Spread:

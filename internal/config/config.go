@@ -227,15 +227,22 @@ func owner(root layout.Root) (b Box, there bool, _ error) {
 
 // setup returns what is promoted for a box: nothing, until a release of component box was applied.
 func setup(root layout.Root, label string) (contract.Section, error) {
-	good := root.Path(layout.Good, layout.Box)
-	if _, err := os.Lstat(good); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(root.Path(layout.Good, layout.Box)); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	data, err := readLimited(filepath.Join(good, contract.SetupName), contract.MaxSetup)
+	data, err := setupText(root)
+	if err != nil {
+		return nil, err
+	}
+	return contract.SectionOf(data, contract.Label(label))
+}
+
+func setupText(root layout.Root) ([]byte, error) {
+	data, err := readLimited(filepath.Join(root.Path(layout.Good, layout.Box), contract.SetupName), contract.MaxSetup)
 	if err != nil {
 		return nil, fmt.Errorf("reading what is promoted for this box: %w", err)
 	}
-	return contract.SectionOf(data, contract.Label(label))
+	return data, nil
 }
 
 func flagOf(key string) string {

@@ -79,6 +79,9 @@ func weekday(name string) int {
 // MarshalText writes the window.
 func (w Window) MarshalText() ([]byte, error) { return []byte(w.text), nil }
 
+// Length returns how long the window is open each time; 0 if it always is.
+func (w Window) Length() time.Duration { return time.Duration(w.length) * time.Minute }
+
 // Open reports whether the window is open, and when it is next. The zone of now is that of the box.
 // What counts is what the clock on the wall shows: a window within the hour that it skips when
 // summer time begins does not open on that day.
@@ -126,6 +129,11 @@ func MayRoll(root layout.Root, name contract.Component, urgent bool, now time.Ti
 	if urgent || name == layout.Box {
 		return nil
 	}
+	return InWindow(root, now)
+}
+
+// InWindow returns nil if the window of the box is open. Otherwise the error says when it opens.
+func InWindow(root layout.Root, now time.Time) error {
 	b, err := LoadBox(root)
 	if err != nil {
 		return err

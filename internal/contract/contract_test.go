@@ -35,7 +35,7 @@ func samplePointer() Pointer {
 		Release{"1.0.0", map[Platform]Artifact{"linux-amd64": {Key: "bootstrap/edge/1.0.0/linux-amd64.tar.zst", Size: 10,
 			SHA256: digest, TarSize: 20, ManifestSHA256: digest}}, "file", at},
 		[]Release{}, Duration(5 * time.Minute), []Audit{{"promote", "", "1.0.0", "ann@example.com", at,
-			strings.Repeat("0", 32)}}, false, Time{}, Time{}, nil}}
+			strings.Repeat("0", 32)}}, false, Time{}, Time{}, nil, nil, nil}}
 }
 
 func sampleManifest() Manifest {
@@ -124,6 +124,14 @@ func TestGolden(t *testing.T) {
 		"pointer-1.3": {encode: withData(samplePointer()).Encode, decode: func(b []byte) (any, error) {
 			return Spoken.DecodePointer(b)
 		}},
+		"pointer-1.4": {encode: withWaves(samplePointer()).Encode, decode: func(b []byte) (any, error) {
+			return Spoken.DecodePointer(b)
+		}},
+		"receipt-1.0": {encode: sampleReceipt().Encode, decode: func(b []byte) (any, error) {
+			return Spoken.DecodeReceipt(b)
+		}},
+		"bakes-1.0": record(Bakes{One, map[Target]Bake{{"edge", "stable"}: {sampleEntry, 60000}}}),
+		"turn-1.0":  record(Turn{One, tuple, 5000, &Pause{true, at, "ann@example.com"}}),
 		"envelope-1.0": {encode: sampleEnvelope().Encode, decode: func(b []byte) (any, error) {
 			return Spoken.DecodeEnvelope(b)
 		}},

@@ -31,6 +31,8 @@ const (
 	TrustLadder     Ladder = "trust"
 	EnrolmentLadder Ladder = "enrolment"
 	BoxesLadder     Ladder = "boxes"
+	SetupLadder     Ladder = "setup"
+	ReceiptLadder   Ladder = "receipt" // a heartbeat lists it only once its box has written and read one
 )
 
 var ladderForm = spelling{small, small, 32}
@@ -84,9 +86,9 @@ type Speaks map[Ladder][]Step
 
 // Spoken says what this build can read.
 var Spoken = Speaks{
-	EnvelopeLadder: {{1, 0}}, PointerLadder: {{1, 3}}, ManifestLadder: {{1, 2}}, HintLadder: {{1, 0}},
+	EnvelopeLadder: {{1, 0}}, PointerLadder: {{1, 4}}, ManifestLadder: {{1, 2}}, HintLadder: {{1, 0}},
 	HeartbeatLadder: {{1, 0}}, RecordsLadder: {{1, 1}}, TrustLadder: {{1, 0}},
-	EnrolmentLadder: {{1, 0}}, BoxesLadder: {{1, 0}},
+	EnrolmentLadder: {{1, 0}}, BoxesLadder: {{1, 0}}, SetupLadder: {{1, 1}}, ReceiptLadder: {{1, 0}},
 }
 
 // heard has what builds said that they speak, by its JSON. All boxes of a release say the same, and to read it takes a

@@ -25,7 +25,9 @@ var readers = map[string]func(Speaks, []byte) error{
 	"enrolment":  func(s Speaks, b []byte) error { _, err := s.DecodeEnrolment(b); return err },
 	"boxes":      func(s Speaks, b []byte) error { _, err := s.DecodeBoxes(b); return err },
 	"envelope":   func(s Speaks, b []byte) error { _, err := s.DecodeEnvelope(b); return err },
-	"seen":       readRecord[Seen], "applied": readRecord[Applied], "staged": readRecord[Staged],
+	"receipt":    func(s Speaks, b []byte) error { _, err := s.DecodeReceipt(b); return err },
+	"bakes":      readRecord[Bakes], "turn": readRecord[Turn],
+	"seen": readRecord[Seen], "applied": readRecord[Applied], "staged": readRecord[Staged],
 	"versions": readRecord[Versions],
 	"journal":  readRecord[Journal], "drift": readRecord[Drift], "trial": readRecord[Trial], "result": readRecord[Result],
 	"verdict": readRecord[Verdict], "pending": readRecord[Pending], "contact": readRecord[Contact],
@@ -40,7 +42,7 @@ func readRecord[T Record](s Speaks, b []byte) error {
 // ladderOf is the ladder that the documents of a name stand on.
 func ladderOf(name string) Ladder {
 	switch name {
-	case "pointer", "trust", "manifest", "hint", "heartbeat", "envelope", "enrolment", "boxes":
+	case "pointer", "trust", "manifest", "hint", "heartbeat", "envelope", "enrolment", "boxes", "receipt":
 		return Ladder(name)
 	case "deployment":
 		return TrustLadder
@@ -82,7 +84,7 @@ func goldens(t *testing.T) []goldenDocument {
 // Every minor that this build reads has a document that is kept, and what came
 // with it a row in docs/contracts.md.
 func TestEveryMinorIsKept(t *testing.T) {
-	have := map[string]bool{}
+	have := map[string]bool{"setup 1.0": true, "setup 1.1": true} // no JSON: TestSetupVersions has them
 	for _, g := range goldens(t) {
 		have[string(ladderOf(g.name))+" "+g.step.String()] = true
 	}
@@ -149,10 +151,10 @@ func stamp(doc, member string, s Step) string {
 func TestMatrix(t *testing.T) {
 	builds := map[string][]Step{"1.0 only": {{1, 0}}, "this one": nil, "1.2 and 2.0": {{1, 2}, {2, 0}},
 		"2.1 only": {{2, 1}}}
-	stamps := []string{"0.9", "1.0", "1.1", "1.2", "1.3", "2.0", "3.0"}
+	stamps := []string{"0.9", "1.0", "1.1", "1.2", "1.3", "1.4", "1.5", "2.0", "3.0"}
 	reads := map[string][]string{"1.0 only": {"1.0"}, "1.2 and 2.0": {"1.0", "1.1", "1.2", "2.0"}, "2.1 only": {"2.0"}}
 	// Of everything else, this build reads 1.0.
-	this := map[Ladder][]string{PointerLadder: {"1.0", "1.1", "1.2", "1.3"}, ManifestLadder: {"1.0", "1.1", "1.2"},
+	this := map[Ladder][]string{PointerLadder: {"1.0", "1.1", "1.2", "1.3", "1.4"}, ManifestLadder: {"1.0", "1.1", "1.2"},
 		RecordsLadder: {"1.0", "1.1"}}
 	// judge wants no error for a step that is read. Otherwise it wants that of Check: see TestVersionCheck.
 	judge := func(t *testing.T, what string, read bool, ofCheck, err error) {
@@ -199,7 +201,7 @@ func TestMatrix(t *testing.T) {
 					}
 					if g.name == "pointer" || g.name == "trust" {
 						sealed := stamp(g.data, "envelope", step)
-						sealedSpeaks := Speaks{EnvelopeLadder: steps, PointerLadder: {{1, 3}}, TrustLadder: {{1, 2}}}
+						sealedSpeaks := Speaks{EnvelopeLadder: steps, PointerLadder: Spoken[PointerLadder], TrustLadder: {{1, 2}}}
 						if steps == nil {
 							sealedSpeaks[EnvelopeLadder] = Spoken[EnvelopeLadder]
 							read = step == One
@@ -224,6 +226,7 @@ func TestLowestMinor(t *testing.T) {
 		"deltas":        {withDeltas(samplePointer()), Step{1, 1}, "payload.current.artifacts.linux-amd64.deltas"},
 		"expiry":        {withExpiry(samplePointer()), Step{1, 2}, "payload.expires_at"},
 		"data":          {withData(samplePointer()), Step{1, 3}, "payload.with_data"},
+		"waves":         {withWaves(samplePointer()), Step{1, 4}, "payload.policy"},
 		"both":          {withExpiry(withDeltas(samplePointer())), Step{1, 2}, "payload.expires_at"},
 		"stamped above": {func() Pointer { p := samplePointer(); p.Payload.Schema = Step{1, 2}; return p }(), One, ""},
 	} {

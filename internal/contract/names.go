@@ -175,6 +175,17 @@ func (p *Platform) UnmarshalText(b []byte) error {
 // NewDeploymentID makes an id that no other deployment has.
 func NewDeploymentID() DeploymentID { return DeploymentID(strings.ToLower(rand.Text())) }
 
+// wavesMark ends the id of a deployment whose promotes have waves by default. The id is the only signed fact that never
+// changes, that every operator has, and to which something can be added without locking out released programs. One in
+// 2^40 of the earlier ids ends like this by chance; 90 random bits remain.
+const wavesMark = "bywaves2"
+
+// WithWaves returns an id for a new deployment whose promotes have waves by default.
+func (d DeploymentID) WithWaves() DeploymentID { return d[:len(d)-len(wavesMark)] + wavesMark }
+
+// HasWaves reports whether the promotes of the deployment have waves by default.
+func (d DeploymentID) HasWaves() bool { return strings.HasSuffix(string(d), wavesMark) }
+
 // UnmarshalText parses the id of a deployment.
 func (d *DeploymentID) UnmarshalText(b []byte) error {
 	return parse(d, "id of a deployment", "26 of a to z and 2 to 7", string(b), len(b) == idForm.most &&

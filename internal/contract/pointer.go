@@ -110,6 +110,9 @@ type PointerPayload struct {
 	// WithData are the releases that a rollback has left. A box that runs one of them also goes back to the data that
 	// it had with the current one. It is of this promote only.
 	WithData []Version `json:"with_data,omitzero" since:"1.3"`
+
+	Policy  *WavePolicy `json:"policy,omitzero" since:"1.4"`
+	Rollout *Rollout    `json:"rollout,omitzero" since:"1.4"` // of this promote only
 }
 
 // Life returns how long the pointer counts after a refresh; 0 means for ever.
@@ -234,6 +237,9 @@ func (p Pointer) check() error {
 	}
 	if e := p.Payload; e.ExpiresAt.IsZero() != e.RefreshedAt.IsZero() || e.Life() < 0 {
 		return fmt.Errorf("reading a pointer: it expires at %s, and was refreshed at %s", e.ExpiresAt, e.RefreshedAt)
+	}
+	if err := errors.Join(p.Payload.Policy.check(), p.Rollout().check()); err != nil {
+		return fmt.Errorf("reading a pointer: %w", err)
 	}
 	for i, r := range append([]Release{p.Payload.Current}, p.Payload.History...) {
 		if r.Version.Reserved() {

@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -31,6 +32,7 @@ type Setup map[Label]Section
 //	               may be none: that box does without the component
 //	hello.PORT     a value of this component; secret:<id> names a secret
 //	SLUICE_WINDOW  a key of box.conf
+//	SLUICE_GROUP   see GroupKey
 //	hello@stable   the newest promote there that the operator knew: boxes for which the channel is new
 //	               take no older one. It is only in the section of all boxes
 type Section map[string]string
@@ -46,10 +48,17 @@ func DecodeSetup(data []byte) (Setup, error) {
 	if len(data) > MaxSetup {
 		return nil, fmt.Errorf("the setup of boxes is over %d bytes", MaxSetup)
 	}
+	stamped, err := setupVersion(data)
+	if err != nil {
+		return nil, err
+	}
 	s, label := Setup{"": {}}, Label("")
 	n := 0
 	for line := range strings.Lines(string(data)) {
 		n++
+		if n == 1 && stamped != One {
+			continue
+		}
 		wrong := func(err error) error { return fmt.Errorf("line %d of the setup of boxes: %w", n, err) }
 		line = strings.TrimSuffix(line, "\n")
 		if name, ok := strings.CutPrefix(line, "["); ok {
@@ -75,7 +84,24 @@ func DecodeSetup(data []byte) (Setup, error) {
 		}
 		s[label][key] = value
 	}
+	if needs, key := s.Needs(); stamped.before(needs) {
+		return nil, fmt.Errorf("%s came with setup %s, and the setup of boxes says that it is %s", key, needs, stamped)
+	}
 	return s, s.check()
+}
+
+// setupVersion reads the first line of a setup, which has its version unless that is 1.0.
+func setupVersion(data []byte) (Step, error) {
+	first, _, _ := bytes.Cut(data, []byte("\n"))
+	text, stamped := bytes.CutPrefix(first, []byte(SchemaKey+"="))
+	if !stamped {
+		return One, nil
+	}
+	var version Step
+	if err := version.UnmarshalText(text); err != nil {
+		return version, fmt.Errorf("line 1 of the setup of boxes: %w", err)
+	}
+	return version, Spoken.Check(SetupLadder, version)
 }
 
 // SectionOf reads what counts for one box, and skips all other sections: a setup of ten thousand
@@ -112,8 +138,11 @@ func CheckLine(label Label, key, value string) error {
 		}
 		return errors.Join(err, terr)
 	case strings.HasPrefix(key, "SLUICE_"):
-		if !settingForm.MatchString(key) {
+		if !settingForm.MatchString(key) || key == SchemaKey {
 			return fmt.Errorf("%q is no key of box.conf", clip(key))
+		}
+		if err := checkGroupLine(key, value); err != nil {
+			return err
 		}
 	case valued && checkValueName(name) != nil:
 		return checkValueName(name)
@@ -168,11 +197,20 @@ func (s Setup) check() error {
 			return fmt.Errorf("a box can follow at most %d components, not %d", MaxComponents, n)
 		}
 	}
-	return nil
+	return s.checkGroups()
 }
 
 // Encode writes a setup. Equal ones are equal bytes.
 func (s Setup) Encode() []byte {
+	var out strings.Builder
+	if version, _ := s.Needs(); version != One {
+		fmt.Fprintf(&out, "%s=%s\n", SchemaKey, version)
+	}
+	return append([]byte(out.String()), s.Lines()...)
+}
+
+// Lines writes a setup without its version, for people.
+func (s Setup) Lines() []byte {
 	var out strings.Builder
 	for _, label := range slices.Sorted(maps.Keys(s)) {
 		if label != "" && len(s[label]) > 0 {
@@ -207,6 +245,9 @@ func (s Section) Components() map[Component]Channel {
 	return out
 }
 
+// IsDerived reports whether a line is one that `sluice set` adds by itself, and not one that operators set or see.
+func IsDerived(key string) bool { return strings.Contains(key, "@") || key == MemberKey }
+
 // IsComponent reports whether a key of a section is that of a component.
 func IsComponent(key string) bool {
 	return !strings.ContainsAny(key, ".@") && !strings.HasPrefix(key, "SLUICE_")
@@ -233,7 +274,7 @@ func (s Section) Values(c Component) map[string]string {
 func (s Section) Settings() map[string]string {
 	out := map[string]string{}
 	for key, value := range s {
-		if strings.HasPrefix(key, "SLUICE_") {
+		if strings.HasPrefix(key, "SLUICE_") && key != GroupKey && key != MemberKey && key != SchemaKey {
 			out[key] = value
 		}
 	}

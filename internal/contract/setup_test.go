@@ -116,6 +116,7 @@ func TestBadSetups(t *testing.T) {
 
 func FuzzSetup(f *testing.F) {
 	f.Add([]byte(aSetup))
+	f.Add([]byte("SLUICE_SCHEMA=1.1\nSLUICE_GROUP=db\n[db-1]\nSLUICE_GROUP_KEY=" + MemberValue(witnessKey) + "\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if s, err := DecodeSetup(data); err == nil {
 			again(t, "setup", s.Encode, func(b []byte) ([]byte, error) { s, err := DecodeSetup(b); return s.Encode(), err })

@@ -31,6 +31,8 @@ const (
 	Pointer      Place = "/data/sluice/{component}/incoming/pointer.json"
 	Pending      Place = "/data/sluice/{component}/incoming/pending.json"
 	Downloads    Place = "/data/sluice/{component}/incoming/downloads.json"
+	Turn         Place = "/data/sluice/{component}/incoming/turn.json"
+	Bakes        Place = "/data/sluice/sluice/incoming/bakes.json"
 	PointerStep  Place = "/data/sluice/{component}/incoming/trust-{n}.json"
 	FetchedMark  Place = "/data/sluice/{component}/incoming/mark"
 	Fetched      Place = "/data/sluice/{component}/incoming/mark/fetched"
@@ -79,6 +81,7 @@ const (
 	FetchLock     Place = "/run/sluice-fetch/lock"
 	Contact       Place = "/run/sluice-fetch/contact.json"
 	Stuck         Place = "/run/sluice-fetch/stuck"
+	Syncing       Place = "/run/sluice-sync"
 	UpkeepRun     Place = "/run/sluice-upkeep"
 	LookMarks     Place = "/run/sluice-upkeep/mark"
 	LookMark      Place = "/run/sluice-upkeep/mark/{component}"
@@ -167,6 +170,10 @@ var Table = []Row{
 		"the trust documents between root's newest and the one that vouches for the pointer"},
 	{Pending, File, 0o640, UserFetch, UserVerify, "fetch", "fetch", "what fetch waits for and how long it has waited"},
 	{Downloads, File, 0o640, UserFetch, UserVerify, "fetch", "fetch", "what the last promotes have downloaded"},
+	{Turn, File, 0o640, UserFetch, UserVerify, "fetch", "fetch",
+		"how long fetch has waited in its wave or window, and whether the rollout is paused"},
+	{Bakes, File, 0o640, UserFetch, UserVerify, "fetch", "fetch",
+		"what the box's receipt says, of all components, and how long each has been healthy"},
 	{FetchedMark, Folder, 0o2770, UserFetch, UserVerify, "fetch", "verify",
 		"holds the marker, so that verify can remove it"},
 	{Fetched, Marker, 0, UserFetch, UserVerify, "fetch", "sluice-verify@.path", "something to verify"},
@@ -243,6 +250,8 @@ var Table = []Row{
 		"when the store last answered, and what is wrong with it"},
 	{Stuck, Marker, 0, UserFetch, UserFetch, "fetch", "sluice-heal-urgent.service",
 		"there while fetch can't go on; root only looks whether it is"},
+	{Syncing, File, 0o644, UserRoot, UserRoot, "sluice sync", "fetch",
+		"names the component for which the box's owner waits, so that fetch skips window and spread"},
 	{UpkeepRun, Folder, 0o755, UserRoot, UserRoot, "tmpfiles, heal", "all", "what upkeep tells root"},
 	{LookMarks, Folder, 0o770, UserUpkeep, UserRoot, "upkeep", "apply", "holds the markers, so that root can remove them"},
 	{LookMark, Marker, 0, UserUpkeep, UserUpkeep, "upkeep", "sluice-repair@.path",

@@ -84,6 +84,9 @@ func (c Code) Severity() Severity { return entries[c].Severity }
 // Lasts reports whether a box that waits for this takes no update at all until a person has acted.
 func (c Code) Lasts() bool { return c.Severity() == Fault && entries[c].Retry == RetryAlways }
 
+// AwaitsOthers reports whether a box that waits for this waits for other boxes, or for the operator of a rollout.
+func (c Code) AwaitsOthers() bool { return c == Wave || c == Group || c == Paused || c == Stopped }
+
 // TriedAgain reports whether a box tries a promote again that it has rolled back so often, the last time for this code.
 func (c Code) TriedAgain(attempts int) bool {
 	retry := entries[c].Retry

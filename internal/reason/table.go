@@ -18,6 +18,11 @@ var table = []Entry{
 		Do:    "nothing: it begins by itself",
 	},
 	{
+		Code: Turn, Actor: Nobody, Severity: Progress,
+		Means: "the box had to wait for its wave, its group or its window, and now takes its turn",
+		Do:    "nothing: it begins by itself",
+	},
+	{
 		Code: Downloading, Actor: Nobody, Severity: Progress,
 		Means: "the box downloads the release",
 		Do:    "nothing: it installs it by itself",
@@ -73,6 +78,28 @@ var table = []Entry{
 		Do: "nothing: it begins by itself. If it can't wait, run 'sluice sync' on the box, or give the same " +
 			"'sluice update' or 'sluice set' again with -now. A component that 'sluice set' adds or removes waits " +
 			"even then",
+	},
+	{
+		Code: Wave, Actor: Nobody, Severity: Pause,
+		Means: "the box begins once the wave before its own has been healthy for long enough",
+		Do:    "nothing: 'sluice status' shows what that wave waits for. To skip the waves, run 'sluice continue -now'",
+	},
+	{
+		Code: Group, Actor: Nobody, Severity: Pause,
+		Means: "another box of its group comes first, is rolling, is down, or has not seen the promote",
+		Do: "nothing. If that box is gone for good, take it out of the group with 'sluice set SLUICE_GROUP= -box " +
+			"LABEL', or forget it and run 'sluice set -again'",
+	},
+	{
+		Code: Paused, Actor: Operator, Severity: Pause,
+		Means: "an operator has paused the rollout",
+		Do:    "run 'sluice continue', or roll back",
+	},
+	{
+		Code: Stopped, Actor: Operator, Severity: Pause,
+		Means: "the promote has failed on the witnesses of a wave, so no other box begins",
+		Do: "see 'sluice why' for the box that failed, then roll back or promote a fix. If it was not the fault of the " +
+			"promote, run 'sluice continue -now'",
 	},
 	{
 		Code: Interrupted, Actor: Nobody, Severity: Obstacle, Retry: RetryLimited,

@@ -33,7 +33,7 @@ func Names(rows []Row) []string {
 const fewNames = 5
 
 // Some names a few things, and counts the others.
-func Some(names []string) string { return phrase.Some(names, fewNames) }
+func Some[T ~string](names []T) string { return phrase.Some(names, fewNames) }
 
 // UnknownBox returns the error for the name of a box that is in no row.
 func UnknownBox(name string, rows []Row) error {

@@ -317,7 +317,7 @@ func (o observation) offTarget() (State, reason.List) {
 			return Behind, reason.List{{Code: reason.Behind, Detail: detail}}
 		}
 		return Waiting, reason.List{{Code: reason.Unseen, Detail: detail}}
-	case o.now.Sub(o.due) > LateAfter:
+	case o.now.Sub(o.due) > LateAfter && !awaitsTurn(o.waits()):
 		return Behind, o.cause(reason.Behind)
 	}
 	return Waiting, o.cause(reason.Unseen)
@@ -330,7 +330,7 @@ func (o observation) late(state State, reasons reason.List, ahead time.Duration)
 		return true // the box looks at those values again only once an hour
 	}
 	switch {
-	case state != Waiting || o.pointer == nil || reasons.Has(reason.Window):
+	case state != Waiting || o.pointer == nil || awaitsTurn(reasons):
 		return false
 	case o.runsTarget() && o.onTrial():
 		return time.Duration(o.Trial.UptimeS)*time.Second > LateAfter
@@ -404,5 +404,5 @@ func TakesSetup(b Heartbeat, p *contract.Pointer, now time.Time) bool {
 	age, _ := b.Age(now)
 	seen := observation{ComponentStatus: b.Components[layout.Box], pointer: p, now: now, age: age, due: LastTurn(p)}
 	state, _ := seen.describe()
-	return state == Waiting || state == Rolling
+	return state == Waiting && !awaitsTurn(seen.waits()) || state == Rolling
 }

@@ -20,6 +20,7 @@ type Survey struct {
 	// Rows are those of the accepted boxes, or of all while none is: an old deployment file is enough to make boxes up.
 	Rows       []Row
 	Unaccepted int // boxes
+	Rollouts   []Rollout
 	Trust      trust.Set
 }
 

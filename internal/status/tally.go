@@ -66,6 +66,9 @@ func (t Tally) InOrder(p contract.Pointer) []Row {
 
 // Remaining returns about how long the boxes that are not blocked will still need; 0 if nobody can tell.
 func (t Tally) Remaining(p contract.Pointer, now time.Time) time.Duration {
+	if HasRollout(p) {
+		return 0
+	}
 	var last time.Time
 	for _, r := range t.Rows {
 		if r.Blocked() { // a window may open tomorrow, and a secret may never be set

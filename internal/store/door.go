@@ -212,6 +212,30 @@ func (d doorway) Wait(ctx context.Context, limit int64, unless string) (Object, 
 	})
 }
 
+// WaitForReceipts asks the door for news.
+func (d doorway) WaitForReceipts(ctx context.Context, boxes []contract.Label, cursor string) (changed []contract.Label,
+	next string, _ error) {
+	var names []string
+	for _, label := range boxes {
+		names = append(names, string(label))
+	}
+	asked := strings.Join(names, " ")
+	answer, err := on(d.part, "waiting for", ReceiptNewsKey, func(key string) (http.Header, error) {
+		a, err := d.door.ask(ctx, http.MethodGet, key, fmt.Sprintf("?wait=%ds", MaxWait/time.Second),
+			map[string]string{BoxesHeader: asked, CursorHeader: cursor}, nil, 0, http.StatusNoContent)
+		if err != nil {
+			return nil, err
+		}
+		return a.Header, a.Body.Close()
+	})
+	if err != nil {
+		return nil, "", err
+	}
+	told := strings.Fields(answer.Get(BoxesHeader))
+	changed = slices.DeleteFunc(slices.Clone(boxes), func(l contract.Label) bool { return !slices.Contains(told, string(l)) })
+	return changed, answer.Get(CursorHeader), nil
+}
+
 func (d *door) get(ctx context.Context, key, query string, limit int64, unless string) (Object, error) {
 	header := map[string]string{}
 	if unless != "" {
@@ -266,7 +290,7 @@ func wholeSize(header http.Header, offset int64) (size int64, _ error) {
 
 func (d *door) Put(ctx context.Context, key string, body io.ReadSeeker, size int64, cond Condition) (string, error) {
 	if cond != (Condition{}) || !strings.HasPrefix(key, "status/") {
-		return "", fmt.Errorf("%w: a door takes only a box's own heartbeat and keys", ErrDenied)
+		return "", fmt.Errorf("%w: a door takes only a box's own heartbeat, receipt and keys", ErrDenied)
 	}
 	a, err := d.ask(ctx, http.MethodPut, key, "", nil, io.NopCloser(body), size, http.StatusOK, http.StatusNoContent)
 	if err != nil {

@@ -122,6 +122,21 @@ type Waiter interface {
 	Wait(ctx context.Context, limit int64, unless string) (Object, error)
 }
 
+// A ReceiptWaiter is a store that tells when receipts change, without being polled. It may miss some.
+type ReceiptWaiter interface {
+	// WaitForReceipts returns those of some boxes that have written since a cursor; none after MaxWait. For the cursor "",
+	// it returns all at once.
+	WaitForReceipts(ctx context.Context, boxes []contract.Label, cursor string) (changed []contract.Label, next string,
+		_ error)
+}
+
+// What a door is asked for news of receipts.
+const (
+	ReceiptNewsKey = contract.ReceiptsPrefix + "news"
+	BoxesHeader    = "Sluice-Boxes" // their labels, with spaces between
+	CursorHeader   = "Sluice-Cursor"
+)
+
 // An Identity says where the files are that a box proves itself with, by their
 // names; "" for one that there is not. The caller owns them.
 type Identity func(name string) string

@@ -66,6 +66,25 @@ func Heartbeat(data []byte, id contract.DeploymentID, label contract.Label, key 
 	return h, nil
 }
 
+// Receipt checks a receipt of one deployment by the key of the box that it must be from.
+func Receipt(data []byte, id contract.DeploymentID, label contract.Label, key ed25519.PublicKey) (contract.Receipt,
+	error) {
+	payload, err := said(contract.ReceiptLadder, data, label, key)
+	if err != nil {
+		return contract.Receipt{}, err
+	}
+	r, err := contract.Spoken.DecodeReceipt(payload)
+	switch {
+	case err != nil:
+		return contract.Receipt{}, err
+	case r.Label != label:
+		return contract.Receipt{}, outcome.Refuse(reason.BadSignature, "it is the receipt of box %q, not of %q", r.Label, label)
+	case r.Deployment != id:
+		return contract.Receipt{}, outcome.Refuse(reason.WrongDeployment, "it is of deployment %s, not of %s", r.Deployment, id)
+	}
+	return r, nil
+}
+
 // Logs checks by the key of the box that they must be from what services have logged. They are
 // still encrypted.
 func Logs(data []byte, label contract.Label, key ed25519.PublicKey) ([]byte, error) {

@@ -13,11 +13,12 @@ type document struct {
 var documents = []document{
 	{"ages", "records", ".schema .since"},
 	{"applied", "records", ".schema .manifest_sha256 .at"},
+	{"bakes", "records", ".schema .bakes"},
 	{"boxes", "boxes", ".payload.boxes"},
 	{"contact", "records", ".schema .trouble"},
 	{"copies", "", ".schema .owners"},
 	{"deployment", "trust", ".store .trust"},
-	{"downloads", "records", ".schema .promotes"},
+	{"downloads", "records", ".schema .promotes !.label"},
 	{"drift", "records", ".schema .set_damaged"},
 	{"enrolment", "enrolment", ".payload.heartbeat"},
 	{"envelope", "envelope", ".payloadType"},
@@ -29,6 +30,7 @@ var documents = []document{
 	{"pending", "records", ".schema .waited_ms"},
 	{"pointer", "pointer", ".payload.current"},
 	{"probe-report", "records", ".schema .probes"},
+	{"receipt", "receipt", ".schema .label .promotes"},
 	{"result", "records", ".schema .took_ms"},
 	{"saved-setting", "", ".path .exists"},
 	{"seen", "records", ".schema .channels"},
@@ -37,6 +39,7 @@ var documents = []document{
 	{"tokens", "records", ".schema .tokens"},
 	{"trial", "records", ".schema .prior"},
 	{"trust", "trust", ".payload.families"},
+	{"turn", "records", ".schema .spread_ms"},
 	{"verdict", "records", ".schema .verdict"},
 	{"versions", "records", ".schema .versions"},
 }
@@ -56,6 +59,7 @@ var outputs = map[string]string{
 	"keygen -json":        ".schema .public_file",
 	"migrate -json":       ".schema .from .deployment_file",
 	"migrate -plan":       ".schema .migrates",
+	"pause -json":         ".schema .steered", // also that of continue
 	"refresh -plan":       ".schema .renews",
 	"token -json":         ".schema .users",
 	"token LABEL -json":   ".schema .action .token",
@@ -112,4 +116,6 @@ var doorKeys = []string{
 	"status/boxes/box-1.json",
 	"status/keys/box-1.json",
 	"status/logs/box-1.age",
+	"status/receipts/box-1.json",
+	"status/receipts/news?wait=1s",
 }

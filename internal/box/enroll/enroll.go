@@ -565,7 +565,7 @@ func (e *Enroller) bucket(ctx context.Context, box config.Box) error {
 	if err != nil {
 		return err
 	}
-	for _, prefix := range []string{contract.StatusPrefix, contract.LogsPrefix} {
+	for _, prefix := range []string{contract.StatusPrefix, contract.LogsPrefix, contract.ReceiptsPrefix} {
 		if err := own(folder, prefix, uid); err != nil {
 			return err
 		}

@@ -46,6 +46,9 @@ type component struct {
 	news   news
 	haul   *haul // the download that is under way; nil: none
 
+	turn        *turn // nil if only the errand's spread keeps it from beginning
+	receiptNews receiptNews
+
 	broken bool // the last step failed on the box's own disk, and not at the store
 	called bool // root was called for help, perhaps by an earlier life
 
@@ -58,7 +61,7 @@ type component struct {
 	trouble     reason.Text // why the last look did not succeed; each is logged once
 	seen        string      // what the box looked like at the last look
 	bell        chan struct{}
-	reinspected chan struct{} // there is a new inspection
+	reinspected chan struct{} // there is a new inspection, or a new receipt
 	moved       atomic.Bool   // since the watchdog was last told
 }
 
@@ -103,6 +106,7 @@ func (c *component) once(ctx context.Context) error {
 // watch looks whenever something may be due, until ctx ends.
 func (c *component) watch(ctx context.Context) {
 	defer c.drop()
+	defer c.receiptNews.listen(ctx, c.Store, nil, nil)
 	changed := time.Now()
 	for ctx.Err() == nil {
 		c.moved.Store(true)
@@ -117,6 +121,11 @@ func (c *component) watch(ctx context.Context) {
 			c.seen = here
 			_ = c.attend(ctx)
 		}
+		var watched []contract.Label
+		if c.turn != nil {
+			watched = c.turn.Watched()
+		}
+		c.receiptNews.listen(ctx, c.Store, watched, c.reinspected)
 		var done chan landing
 		if c.haul != nil {
 			done = c.haul.done
@@ -197,6 +206,22 @@ func (c *component) proceed(ctx context.Context, settingsRight bool) error {
 			p.PromotedAt)
 	}
 	now := time.Now()
+	rootHasIt := func() bool { return c.errand.Waits == reason.Asked || c.errand.InVain || action == decide.Wait }
+	switch {
+	case action != decide.Update && action != decide.Wait:
+		c.turn = nil
+	case !rootHasIt() || !c.errand.Tuple.Equal(facts.Promote):
+		var unknown error
+		if facts.Offset, unknown = c.awaitTurn(ctx, *p, facts.Offset, now); unknown != nil {
+			c.suspend()
+			return unknown
+		}
+	}
+	defer func() {
+		if !rootHasIt() {
+			c.release(c.state.Name)
+		}
+	}()
 	next, step := c.errand.Next(facts, now)
 	if next.Waits != reason.Downloading || !next.Tuple.Equal(c.errand.Tuple) {
 		c.drop() // a newer promote has overtaken it
@@ -216,6 +241,8 @@ func (c *component) proceed(ctx context.Context, settingsRight bool) error {
 // suspend stops the work on a component, and the wait for root's answer.
 func (c *component) suspend() {
 	c.drop()
+	c.turn = nil
+	c.release(c.state.Name)
 	c.broken = false
 	c.errand.InVain = false
 	if c.errand.Waits == reason.Asked {
@@ -264,7 +291,7 @@ func (c *component) take(ctx context.Context, step decide.Step, release contract
 		case c.haul != nil:
 			return nil
 		case c.present(release.Version, artifact, mend), c.present(release.Version, short, mend):
-			return c.ask(now)
+			return c.askInTurn(ctx, now)
 		default:
 			if err := c.clean(release.Version); err != nil {
 				return err
@@ -273,7 +300,7 @@ func (c *component) take(ctx context.Context, step decide.Step, release contract
 			return nil
 		}
 	}
-	if c.errand.Waits == reason.Spread && now.Sub(c.noted) >= noteInterval {
+	if c.errand.Waits == reason.Spread && c.turn == nil && now.Sub(c.noted) >= noteInterval {
 		return c.note(now)
 	}
 	return nil
@@ -336,6 +363,11 @@ func (c *component) settle() error {
 	if err := c.Disk.Remove(c.state.Path(layout.Pending)); err != nil {
 		return err
 	}
+	if _, err := os.Lstat(c.state.Path(layout.Turn)); err == nil {
+		if err := c.Disk.Remove(c.state.Path(layout.Turn)); err != nil {
+			return err
+		}
+	}
 	c.errand = decide.Errand{}
 	verified, err := os.ReadDir(c.state.Path(layout.Verified))
 	if err == nil && !slices.ContainsFunc(verified, func(e fs.DirEntry) bool {
@@ -350,7 +382,8 @@ func (c *component) settle() error {
 // trust documents that are not of the chain, and whatever an attacker has left.
 func (c *component) clean(keep contract.Version) error {
 	names := []string{filepath.Base(string(layout.FetchedMark)), filepath.Base(string(layout.Pointer)),
-		filepath.Base(string(layout.Pending)), filepath.Base(string(layout.Downloads)), string(keep)}
+		filepath.Base(string(layout.Pending)), filepath.Base(string(layout.Downloads)),
+		filepath.Base(string(layout.Turn)), filepath.Base(string(layout.Bakes)), string(keep)}
 	own, _ := c.state.Trust()
 	for n := range c.news.steps {
 		if n > own.Number {

@@ -50,6 +50,7 @@ type Fetcher struct {
 	began      time.Time // of Watch
 	components map[contract.Component]*component
 	heart      heart
+	witness    witness
 	rate       rate
 	stirred    chan struct{} // a component has told something new: the box may follow others now; of one
 	returns    atomic.Int64  // how often the store was back after a silence

@@ -46,8 +46,9 @@ type heart struct {
 	news   chan struct{}   // a component has told something new; of one
 	looked chan struct{}   // one has told the same again, though those that are to go may have moved on; of one
 
-	mu   sync.Mutex
-	told map[contract.Component]contract.ComponentStatus
+	mu       sync.Mutex
+	told     map[contract.Component]contract.ComponentStatus
+	pointers map[contract.Component]*contract.Pointer // that the components have read; nil for one without
 	// denial is why the store has denied the last heartbeat. It may still answer reads, so nothing else would show it.
 	denial error
 }
@@ -73,15 +74,19 @@ func (h *heart) denied() error {
 // tell tells the heart how the component is.
 func (c *component) tell() {
 	s := ComponentStatus(c.state)
+	var pointer *contract.Pointer
 	if c.news.pointer != nil {
-		s.Target = string(c.news.pointer.Payload.Current.Version)
+		pointer = &c.news.pointer.Pointer
+		s.Target = string(pointer.Payload.Current.Version)
 	}
 	s.Downloaded = c.downloaded
 	s.Pending = c.pending()
 	c.heart.mu.Lock()
 	if c.heart.told == nil {
 		c.heart.told = map[contract.Component]contract.ComponentStatus{}
+		c.heart.pointers = map[contract.Component]*contract.Pointer{}
 	}
+	c.heart.pointers[c.state.Name] = pointer
 	changed := !reflect.DeepEqual(c.heart.told[c.state.Name], s)
 	c.heart.told[c.state.Name] = s
 	c.heart.mu.Unlock()
@@ -119,7 +124,7 @@ func (f *Fetcher) pulse(ctx context.Context) {
 			case <-f.heart.news:
 			case <-time.After(heartRest):
 			}
-		case <-time.After(time.Until(f.heart.next)):
+		case <-time.After(time.Until(f.witness.due(f.heart.next))):
 		}
 		if err := f.publish(ctx); err != nil {
 			f.Log.Debug(err.Error())
@@ -130,11 +135,13 @@ func (f *Fetcher) pulse(ctx context.Context) {
 // publish writes the heartbeat at once when it says something new, and every
 // five minutes.
 func (f *Fetcher) publish(ctx context.Context) error {
+	claimed := f.witness.claimed()
 	// First: if it says that a new setup is there, what is read of the others after that knows of it, too.
 	box := ComponentStatus(record.State{Root: f.Root, Name: layout.Box})
 	h := &f.heart
 	h.mu.Lock()
 	told := maps.Clone(h.told)
+	pointers := maps.Clone(h.pointers)
 	h.mu.Unlock()
 	names, err := config.Components(f.Root)
 	if err != nil { // each component tells why
@@ -151,8 +158,8 @@ func (f *Fetcher) publish(ctx context.Context) error {
 	now := time.Now()
 	beat := contract.Heartbeat{Schema: contract.One, Deployment: id, Boot: record.Boot(),
 		Label: contract.Label(f.Box.Label), Fleet: f.Box.Fleet,
-		Platform: contract.Here(),
-		Speaks:   contract.Spoken, Components: map[contract.Component]contract.ComponentStatus{}}
+		Platform:   contract.Here(),
+		Components: map[contract.Component]contract.ComponentStatus{}}
 	// Before the others: if a component is not there any more, what has waited for that says that it is due.
 	gone, err := record.Gone(f.Root)
 	for _, name := range gone {
@@ -181,6 +188,7 @@ func (f *Fetcher) publish(ctx context.Context) error {
 		s.Pending = join(s.Pending, newValues)
 		beat.Components[name] = s
 	}
+	beat.Speaks = f.testify(ctx, testimony{beat: beat, key: key, pointers: pointers, claimed: claimed}, now)
 	said := string(fit(beat))
 	if now.Before(h.next) && (said == h.said || h.failed) {
 		return nil

@@ -11,8 +11,13 @@ import (
 // pending returns all that holds up the component, or else what it waits for.
 func (c *component) pending() reason.Text {
 	causes := join(c.state.Full(), c.trouble, c.faults, c.errand.Cause)
-	if causes == "" {
+	switch {
+	case causes == "" && c.turn != nil:
+		return c.turn.pending(c.haul != nil, c.errand.Waits)
+	case causes == "":
 		return reason.Text(c.errand.Waits)
+	case c.turn != nil && c.turn.wait.Code != "":
+		return join(causes, c.turn.wait.Text())
 	}
 	return causes
 }

@@ -70,6 +70,9 @@ func (f *Fetcher) Watch(ctx context.Context) error {
 			if err == nil && k.deaf != nil {
 				f.returns.Add(1)
 			}
+			if err == nil {
+				f.witness.rung.Store(true)
+			}
 			k.heard(err)
 			for _, c := range followed {
 				if err == nil {

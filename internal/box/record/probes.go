@@ -63,6 +63,33 @@ func (s State) ProbeStatus(applied contract.Applied, p contract.Probe) (_ contra
 	return contract.ProbeStatus{}, false
 }
 
+// ProbedUntil returns the uptime up to which probes vouch for the good build: when the one passed last that has not
+// passed for the longest time. It is 0 while one has yet to pass, and now if there are none.
+func (s State) ProbedUntil(now time.Duration) time.Duration {
+	applied := Optional[contract.Applied](s, layout.Applied)
+	if applied == nil {
+		return now
+	}
+	report, fresh := s.ProbeReport(*applied)
+	if !fresh {
+		if report == nil && len(s.unasked(*applied)) == 0 {
+			return now
+		}
+		return 0
+	}
+	until := now
+	for _, status := range report.Probes {
+		switch status.State {
+		case contract.ProbeIdle, contract.ProbeExcused: // they never pass, and are not the build's fault
+		case contract.ProbePassing:
+			until = min(until, time.Duration(status.PassedUptimeMS)*time.Millisecond)
+		default:
+			return 0
+		}
+	}
+	return until
+}
+
 // LastGate returns when the good build last passed its gate: when it was applied, or when the box went back to it from
 // a release or from values that had failed theirs.
 func (s State) LastGate(applied contract.Applied) time.Time {

@@ -40,26 +40,6 @@ func dataLeft(followers iter.Seq[status.Row], v contract.Version, now time.Time)
 	return out
 }
 
-// A Slot is when a box acts on a promote.
-type Slot struct {
-	Label contract.Label `json:"label"`
-	At    contract.Time  `json:"at"`
-}
-
-// Schedule returns when each box begins, if this is promoted at a given time. Every box computes the same for itself.
-func (p Proposal) Schedule(at time.Time) []Slot {
-	slots := make([]Slot, 0, p.Follow())
-	for r := range p.Boxes() {
-		label := contract.Label(r.Label)
-		offset := contract.SpreadOffset(p.Spread, label, p.Component, contract.At(at))
-		slots = append(slots, Slot{Label: label, At: contract.At(at.Add(offset))})
-	}
-	slices.SortFunc(slots, func(a, b Slot) int {
-		return cmp.Or(a.At.Compare(b.At.Time), cmp.Compare(a.Label, b.Label))
-	})
-	return slots
-}
-
 // A Proposal says what a promote changes, so that an operator can confirm it.
 type Proposal struct {
 	contract.Target
@@ -80,6 +60,11 @@ type Proposal struct {
 	Readers  []contract.Label // of its secrets: see Encrypt
 	Data     *DataLeft        // of a rollback, if the data of the services could go back, too
 	Warnings []string
+
+	Policy    *contract.WavePolicy // that the pointer gets
+	Rollout   *contract.Rollout
+	WaveSizes []int          // how many boxes each of its waves is meant to have
+	Source    *status.Record // of the release on the channel that it comes from
 
 	RevertedSecrets []setups.SecretLine // of a rollback of component box: see setups.Reverted
 }
@@ -104,6 +89,7 @@ func propose(ctx context.Context, s *repo.Snapshot, head repo.Head, to contract.
 	rows []status.Row) Proposal {
 	next := head.Pointer
 	next.Payload.Current = to
+	next.Payload.Rollout = nil
 	step, _ := next.Needs()
 	p := Proposal{Target: head.Target(), From: head.Payload.Current.Version, To: to.Version,
 		Followed: followed(ctx, s, head.Component, rows)}

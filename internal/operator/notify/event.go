@@ -33,6 +33,8 @@ type Kind string
 const (
 	EventFailed    Kind = "failed"     // the first box could not take a promote
 	EventRollback  Kind = "rollback"   // a channel was rolled back
+	EventStopped   Kind = "stopped"    // witnesses have failed, so a rollout does not go on
+	EventStalled   Kind = "stalled"    // too few witnesses answer for a rollout to go on
 	EventSilent    Kind = "silent"     // boxes are not heard any more
 	EventAttention Kind = "attention"  // boxes need a person for another reason
 	EventExpires   Kind = "expires"    // documents expire soon

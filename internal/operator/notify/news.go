@@ -28,6 +28,7 @@ func News(told Told, s status.Survey) ([]Event, Told) {
 	}
 	expiring := status.Expiring(s.Rows, s.Trust, s.At)
 	n.promotes()
+	n.rollouts()
 	n.attention()
 	n.expiry(expiring)
 	if n.inTrouble() && len(expiring) == 0 && n.settled() {
@@ -73,7 +74,8 @@ func (n *news) settled() bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(n.Rows, func(r status.Row) bool { return r.NeedsPerson() || r.Underway() })
+	return !slices.ContainsFunc(n.Rollouts, status.Rollout.NeedsPerson) &&
+		!slices.ContainsFunc(n.Rows, func(r status.Row) bool { return r.NeedsPerson() || r.Underway() })
 }
 
 // fresh reports whether nobody was told of something yet, with this time or a later one. It is told now.

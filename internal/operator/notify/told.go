@@ -27,6 +27,8 @@ type Told struct {
 //	only edge@stable LABEL the same, while this box alone has given it up
 //	over edge@stable       the same, once the boxes of event failed have got over it
 //	rollback edge@stable   when it was rolled back
+//	stopped edge@stable    when it was promoted
+//	stalled edge@stable    when the wave began that has stalled
 //	expires WHAT           when it expires
 //	spread down edge       when this cause was told last, if severalBoxes had it then
 type mark struct {
@@ -42,6 +44,8 @@ const (
 	markOnly     markWord = "only"
 	markOver     markWord = "over"
 	markRollback markWord = "rollback"
+	markStopped  markWord = "stopped"
+	markStalled  markWord = "stalled"
 	markExpires  markWord = "expires"
 	markSpread   markWord = "spread"
 

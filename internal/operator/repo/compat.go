@@ -27,6 +27,11 @@ func (s *Snapshot) readable(ctx context.Context, old, p contract.Pointer, manife
 	}, Requirement{contract.PointerLadder, step, member}, Requirement{contract.ManifestLadder, manifest, "its bundle"})
 }
 
+// CheckReadable returns an error that names the boxes of a channel which can read a pointer, and not the next.
+func (s *Snapshot) CheckReadable(ctx context.Context, old, next contract.Pointer) error {
+	return s.readable(ctx, old, next, contract.One)
+}
+
 // Requirement is a version that a box must be able to read, and why.
 type Requirement struct {
 	Ladder  contract.Ladder
@@ -88,5 +93,6 @@ func (s *Snapshot) CheckUpload(ctx context.Context, head Head, plan Upload, stra
 	next := head.Pointer
 	next.Payload.Current = plan.Release
 	next.Payload.WithData = nil
+	next.Payload.Rollout = nil
 	return s.readable(ctx, head.Pointer, next, plan.ManifestVersion)
 }

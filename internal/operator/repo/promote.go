@@ -22,6 +22,9 @@ type Promotion struct {
 	Untaken  bool           // no box has kept the release that this one replaces: nobody goes back to that
 	Op       string         // the random id that the promotes of one update share; "": it is alone
 	Strand   bool           // also if boxes of the channel can't read it
+
+	Policy  *contract.WavePolicy
+	Rollout *contract.Rollout
 }
 
 // Promote makes a release current, in the place of what its caller has shown. Promoting the
@@ -40,6 +43,8 @@ func (r *Repo) Promote(ctx context.Context, head Head, n Promotion) (Head, error
 		p.Payload.Spread = contract.Duration(n.Spread)
 		p.Payload.Urgent = n.Urgent
 		p.Payload.WithData = nil
+		p.Payload.Policy = n.Policy
+		p.Payload.Rollout = n.Rollout
 		renew(&p.Payload, n.Life, now)
 		return contract.ActionPromote, nil
 	}

@@ -97,10 +97,11 @@ func (s *Snapshot) Earlier(ctx context.Context, p contract.Pointer, r Rollback) 
 
 // A Rollback is how a rollback goes back.
 type Rollback struct {
-	To       contract.Version // a release of the history, or the current one: see Earlier; "": the newest
-	Urgent   bool             // boxes don't wait until they may update
-	WithData bool             // they also go back to the data that their services had then
-	Strand   bool             // also if boxes of the channel can't read it
+	To       contract.Version  // a release of the history, or the current one: see Earlier; "": the newest
+	Urgent   bool              // boxes don't wait until they may update
+	WithData bool              // they also go back to the data that their services had then
+	Strand   bool              // also if boxes of the channel can't read it
+	Rollout  *contract.Rollout // of a setup with groups. A rollback has no waves
 }
 
 // Leaves returns the releases whose data does not stay, if the one at i of the history becomes current: see Earlier for
@@ -126,6 +127,12 @@ func (r Rollback) Leaves(p contract.PointerPayload, i int) []contract.Version {
 	return once[:min(len(once), contract.MaxHistory+1)]
 }
 
+// DropsPolicy reports whether a rollback of a pointer ends its policy for waves. An earlier Sluice may be unable to read
+// one, and could then never be updated again.
+func DropsPolicy(p contract.Pointer) bool {
+	return p.Component == layout.Pipeline && p.Payload.Policy != nil && !p.Deployment.HasWaves()
+}
+
 // Rollback makes a release of the history current. It does not put the current one into the history, so that a second
 // rollback goes further back.
 func (r *Repo) Rollback(ctx context.Context, head Head, back Rollback) (Head, error) {
@@ -141,6 +148,10 @@ func (r *Repo) Rollback(ctx context.Context, head Head, back Rollback) (Head, er
 		}
 		p.Payload.Spread = 0 // a box that runs a bad release should not wait for its turn
 		p.Payload.Urgent = back.Urgent
+		p.Payload.Rollout = back.Rollout
+		if DropsPolicy(*p) {
+			p.Payload.Policy = nil
+		}
 		renew(&p.Payload, nil, now)
 		return contract.ActionRollback, nil
 	}

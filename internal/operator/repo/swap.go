@@ -32,6 +32,7 @@ type change struct {
 	manifest contract.Step // the newest version of a manifest among the bundles that it brings
 	strand   bool          // it is written even if boxes of the channel can't read it
 	at       time.Time     // its time; zero: now
+	decided  bool          // it is no promote, but an operator has chosen to put their signature under that of this pointer
 	// edit returns the action for the audit, or "" if it is no promote: then the promote time stays.
 	edit func(s *Snapshot, p *contract.Pointer, now time.Time) (action string, err error)
 }
@@ -94,7 +95,7 @@ func (s *Snapshot) sign(ctx context.Context, head Head, c change) (next contract
 	if err != nil {
 		return next, nil, err
 	}
-	if action == "" && s.Delegated(head) {
+	if action == "" && !c.decided && s.Delegated(head) {
 		return next, nil, outcome.Config("%s on %s was promoted with a key that is only for it: refresh it with that key, "+
 			"or promote it yourself", t.Component, t.Channel)
 	}

@@ -89,6 +89,9 @@ func Edit(setup contract.Setup, label contract.Label, lines []string) (contract.
 		if strings.Contains(key, "@") {
 			return nil, outcome.Usage("%q: a component has a name without @", line)
 		}
+		if key == contract.MemberKey {
+			return nil, outcome.Usage("%s is added by itself, for each accepted box that has %s", key, contract.GroupKey)
+		}
 		if value != "" {
 			if err := contract.CheckLine(label, key, value); err != nil {
 				return nil, &outcome.UsageError{Err: err}
@@ -171,6 +174,9 @@ func Differences(before, after contract.Setup) []string {
 				continue
 			}
 			line := fmt.Sprintf("%s: %s → %s", key, cmp.Or(was, "(not set)"), cmp.Or(is, "(not set)"))
+			if key == contract.MemberKey {
+				line = map[bool]string{true: "takes its place in its group", false: "leaves its group"}[has]
+			}
 			if l != "" {
 				line = string(l) + ": " + line
 			}

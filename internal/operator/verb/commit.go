@@ -106,6 +106,7 @@ func (p *Plan) write(ctx context.Context, step Step, op string) (repo.Head, erro
 	head, err := r.Promote(ctx, step.head, repo.Promotion{
 		Release: step.upload.Release, Manifest: step.upload.ManifestVersion, Op: op,
 		Spread: step.Spread, Life: p.Rollout.Life, At: p.Rollout.At.Time, Urgent: p.Rollout.Urgent,
+		Policy: step.Policy, Rollout: step.Rollout,
 		Strand: p.Rollout.Strand, Untaken: status.Untaken(step.head.Pointer, p.rows),
 	})
 	if head.Component != "" {

@@ -32,6 +32,7 @@ func CreateDeployment(ctx context.Context, s store.Store, dir string, d contract
 	d.Enrolment = make([]byte, ed25519.SeedSize)
 	_, _ = rand.Read(d.Enrolment) // never fails
 	doc := trust.NewDocument(contract.At(now), key.Public().(ed25519.PublicKey))
+	doc.Deployment = doc.Deployment.WithWaves()
 	p := &doc.Payload
 	name := func(l contract.Ladder, pub ed25519.PublicKey) {
 		f := p.Families[l]

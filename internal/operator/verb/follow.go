@@ -29,7 +29,11 @@ type Followed struct {
 	Err    error        // why nobody can tell how it is, or why a halt has failed
 	Back   repo.Head    // where a halt has gone
 
-	counted bool // the boxes were, at least once
+	Rollout *status.Rollout // the newest, if it has waves or is paused
+
+	counted  bool // the boxes were, at least once
+	repeats  bool // the release was current before this command, so it may be halted only if boxes have yet to take it
+	finished bool // its rollout can be signed as complete
 }
 
 // An Ending says how following a promote has ended.
@@ -64,14 +68,9 @@ func (r Result) Follow(ctx context.Context, observe Observer) []*Followed {
 	}
 	var all []*Followed
 	for _, head := range slices.Concat(r.Promoted, p.resumes) {
-		// Boxes can't send a channel back any further than to what the promote has replaced: a compromised one says that
-		// it failed, whatever was promoted.
-		repeated := p.repeats || head.Payload.Audit[0].From == string(head.Payload.Current.Version) ||
-			slices.ContainsFunc(p.Skips, func(s Skip) bool { return s.Head.Target() == head.Target() })
-		f := &Followed{Head: head, Parts: p.parts, HaltAfter: guard.HaltAfter, MayHalt: guard.HaltAfter > 0 && !repeated}
-		if guard.HaltAfter > 0 && repeated {
-			p.snapshot.Notice(fmt.Sprintf("warning: %s was promoted before, so -halt-after only tells of failures, and "+
-				"rolls nothing back", status.ReleaseName(head.Pointer)))
+		f := &Followed{Head: head, Parts: p.parts, HaltAfter: guard.HaltAfter, MayHalt: guard.HaltAfter > 0}
+		if f.MayHalt {
+			p.limitHalt(f)
 		}
 		all = append(all, f)
 	}
@@ -83,8 +82,10 @@ func (r Result) Follow(ctx context.Context, observe Observer) []*Followed {
 
 // Follow polls until each promote has an Ending. If the store is away for a while, it waits.
 func Follow(ctx context.Context, r *repo.Repo, all []*Followed, rollout Rollout, observe Observer) {
-	limited, cancel := context.WithTimeout(ctx, rollout.Guard.Timeout)
+	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
+	deadline := time.AfterFunc(rollout.Guard.Timeout, cancel)
+	defer deadline.Stop()
 	tick := time.NewTicker(followEvery)
 	defer tick.Stop()
 	notice := ""
@@ -94,10 +95,22 @@ func Follow(ctx context.Context, r *repo.Repo, all []*Followed, rollout Rollout,
 	}
 	for {
 		Poll(limited, r, all)
+		longest := time.Duration(-1)
+		for _, f := range all {
+			if f.Ending == EndingDone {
+				f.complete(ctx, r)
+			}
+			if wait := f.untilLastTurn(time.Now()); rollout.Guard.Patient && wait >= 0 && limited.Err() == nil {
+				longest = max(longest, wait)
+			}
+		}
+		if longest >= 0 {
+			deadline.Reset(longest + rollout.Guard.Timeout)
+		}
 		observe(all, notice)
 		notice = ""
 		for _, f := range all { // at once: others may take long
-			if f.Ending == EndingFailed && f.MayHalt && f.Tally.Proven >= f.HaltAfter {
+			if f.Ending == EndingFailed && f.MayHalt && f.failedEnough() {
 				f.halt(ctx, r, rollout)
 			}
 		}
@@ -108,7 +121,9 @@ func Follow(ctx context.Context, r *repo.Repo, all []*Followed, rollout Rollout,
 		case <-tick.C:
 		case <-limited.Done():
 			for _, f := range all {
-				f.giveUp(ctx.Err() != nil)
+				if f.giveUp(ctx.Err() != nil); f.Ending == EndingLate {
+					f.complete(ctx, r)
+				}
 			}
 			return
 		}
@@ -133,9 +148,14 @@ func Poll(ctx context.Context, r *repo.Repo, all []*Followed) {
 		if err == nil {
 			current, err = s.Head(ctx, f.Target())
 		}
+		var rollout *status.Rollout
+		if err == nil && status.HasRollout(current.Pointer) {
+			rollout = new(status.Rollout)
+			*rollout, err = s.Rollout(ctx, current.Pointer, rows)
+		}
 		switch {
 		case err == nil:
-			f.count(current, rows)
+			f.count(r, current, rollout, rows)
 		case ctx.Err() != nil: // the last tally stands
 		case errors.Is(err, store.ErrTransient), f.counted && mayPass(err):
 			r.Notice(fmt.Sprintf("%s, trying again", err))
@@ -151,18 +171,63 @@ func Poll(ctx context.Context, r *repo.Repo, all []*Followed) {
 func mayPass(err error) bool { return !outcome.IsRefused(err) || outcome.CodeOf(err) == reason.Replay }
 
 // count takes in what the store shows now.
-func (f *Followed) count(current repo.Head, rows []status.Row) {
+func (f *Followed) count(r *repo.Repo, current repo.Head, rollout *status.Rollout, rows []status.Row) {
 	if !current.PromotedAt.Equal(f.PromotedAt.Time) {
 		f.Ending = EndingSuperseded
 		f.Err = fmt.Errorf("%s on %s is now %s, by another promote: %w", f.Component, f.Channel,
 			current.Payload.Current.Version, ErrSuperseded)
 		return
 	}
+	f.Head = current // it may have been paused, or refreshed
+	f.Rollout = rollout
+	f.finished = rollout != nil && finished(f.Pointer, *rollout, rows)
 	f.Tally = status.TallyOf(rows, f.Pointer, f.Parts)
 	f.Err = nil
+	if !f.counted && f.repeats && f.MayHalt && f.Tally.Done == len(f.Tally.Rows) {
+		f.disarm(r)
+	}
 	f.counted = true
-	if f.Tally.Left == 0 || f.HaltAfter > 0 && f.Tally.Proven >= f.HaltAfter {
+	rolls := slices.ContainsFunc(f.Tally.Rows, func(r status.Row) bool { return r.State == status.Rolling })
+	switch {
+	case f.Stopped() && (f.MayHalt || !rolls):
+		f.Ending = EndingFailed
+	case f.Tally.Left == 0 || f.failedEnough():
 		f.Ending = endingOf(f.Tally)
+	}
+}
+
+// Stopped reports whether so many witnesses have failed that no more boxes begin.
+func (f *Followed) Stopped() bool {
+	return f.Rollout != nil && f.Rollout.State == status.RolloutStopped
+}
+
+// untilLastTurn returns how long it is at least until the last box may begin; negative if that time has passed, or if
+// nobody should wait for it.
+func (f *Followed) untilLastTurn(now time.Time) time.Duration {
+	guards := f.HaltAfter > 0
+	switch {
+	case f.Ending != "":
+		return -1
+	case f.Rollout == nil && guards:
+		return status.LastTurn(&f.Pointer).Sub(now)
+	case f.Rollout == nil:
+		return -1
+	case f.Rollout.State == status.RolloutOpen:
+		return f.Rollout.Since.Add(time.Duration(f.Payload.Spread)).Sub(now)
+	case f.Rollout.State == status.RolloutRunning || guards:
+		return 0
+	}
+	return -1
+}
+
+// complete signs a finished rollout as complete, so that a box which comes later needs no witness.
+func (f *Followed) complete(ctx context.Context, r *repo.Repo) {
+	if !f.finished {
+		return
+	}
+	f.finished = false
+	if _, err := r.Revise(ctx, f.Head, repo.Revision{Open: true}); err != nil {
+		r.Notice(fmt.Sprintf("warning: the rollout is not signed as complete, which 'sluice refresh' can do: %s", err))
 	}
 }
 
@@ -189,16 +254,6 @@ func endingOf(t status.Tally) Ending {
 		return EndingLate
 	}
 	return EndingDone
-}
-
-// halt rolls a promote back.
-func (f *Followed) halt(ctx context.Context, r *repo.Repo, rollout Rollout) {
-	f.Back, f.Err = r.Rollback(ctx, f.Head,
-		repo.Rollback{To: status.Back(f.Pointer, f.Tally.Rows), Urgent: rollout.Urgent, Strand: rollout.Strand})
-	f.Ending = EndingHalted
-	if f.Err != nil {
-		f.Ending = EndingHaltFailed
-	}
 }
 
 // Settled reports whether every box has finished with the promote, so that none can fail any more.

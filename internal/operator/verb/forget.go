@@ -110,6 +110,13 @@ func forgetBox(ctx context.Context, s *repo.Snapshot, label contract.Label) erro
 	if err := denyShared(ctx, s, label); err != nil {
 		return err
 	}
+	dismissed, err := dismissWitness(ctx, s, label)
+	if dismissed { // otherwise boxes may still need it
+		err = s.Store.Delete(ctx, contract.ReceiptKey(label))
+	}
+	if err != nil {
+		return err
+	}
 	// Last: without the last two, a second run would find no such box.
 	return errors.Join(s.Store.Delete(ctx, contract.LogsKey(label)), s.Store.Delete(ctx, contract.StatusKey(label)),
 		s.Store.Delete(ctx, contract.EnrolmentKey(label)))

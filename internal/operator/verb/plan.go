@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 
+	"sluice/internal/contract"
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
@@ -19,18 +20,21 @@ import (
 // A Plan is a change of some pointers.
 type Plan struct {
 	Rollout Rollout
+	At      contract.Time // the promote time by which the witnesses were chosen: Rollout.At gives the same again
 	Steps   []Step
 	Skips   []Skip
 	// Unreadable are the secrets of a new setup that stay encrypted as they were, and are yet to be given again.
 	Unreadable []setups.SecretLine
 
 	snapshot *repo.Snapshot
-	rows     []status.Row // of all boxes, as far as they could be read
-	parts    status.Parts // the components that a new setup changes
-	repeats  bool         // it asks for what was promoted before
-	resumes  []repo.Head  // earlier promotes that are to be followed, too
-	scratch  string       // a folder that Close removes
-	finish   func() error // is called once all steps are written; may be nil
+	rows     []status.Row   // of all boxes, as far as they could be read
+	rowsErr  error          // why not
+	parts    status.Parts   // the components that a new setup changes
+	source   *status.Record // what has come of a release on the channel that it is taken from
+	repeats  bool           // it asks for what was promoted before
+	resumes  []repo.Head    // earlier promotes that are to be followed, too
+	scratch  string         // a folder that Close removes
+	finish   func() error   // is called once all steps are written; may be nil
 }
 
 // A Step is the change of one pointer, with what it does to the boxes.
@@ -54,10 +58,20 @@ type SkipCause int
 
 // The causes.
 const (
-	Unchanged  SkipCause = iota + 1 // the channel has it already
-	TooYoung                        // the other channel has not had it for long enough
-	RolledBack                      // an operator has gone back from it
+	Unchanged   SkipCause = iota + 1 // the channel has it already
+	TooYoung                         // the other channel has not had it for long enough
+	RolledBack                       // an operator has gone back from it
+	Unproven                         // no accepted box of the other channel is healthy on it
+	FailedThere                      // one has failed it, or its rollout is paused
 )
+
+func newPlan(s *repo.Snapshot, rollout Rollout) *Plan {
+	p := &Plan{Rollout: rollout, At: rollout.At, snapshot: s}
+	if p.At.IsZero() {
+		p.At = contract.At(s.Now())
+	}
+	return p
+}
 
 // Close removes the temporary files of a plan.
 func (p *Plan) Close() {
@@ -84,9 +98,10 @@ func (p *Plan) skip(head repo.Head, cause SkipCause, format string, args ...any)
 	}
 }
 
-// propose adds the step that promotes an upload in the place of a head. rows are those of the boxes that it is for. A
-// brief step has only the warnings of its forecast: see forecast.Request.
-func (p *Plan) propose(ctx context.Context, head repo.Head, rows []status.Row,
+// propose adds the step that promotes an upload in the place of a head. rows are those of the boxes that it is for, and
+// exposed says on which of them it can break something. A brief step has only the warnings of its forecast: see
+// forecast.Request.
+func (p *Plan) propose(ctx context.Context, head repo.Head, rows []status.Row, exposed func(*status.Row) bool,
 	request forecast.Request) (*Step, error) {
 	s := p.snapshot
 	upload := request.Upload
@@ -106,6 +121,9 @@ func (p *Plan) propose(ctx context.Context, head repo.Head, rows []status.Row,
 	}
 	request.Urgent = p.Rollout.Urgent
 	forecast.AddEffects(ctx, s, &step.Proposal, request, rows)
+	if err := p.addWaves(ctx, &step, exposed); err != nil {
+		return nil, err
+	}
 	p.Steps = append(p.Steps, step)
 	return &p.Steps[len(p.Steps)-1], nil
 }
@@ -114,6 +132,7 @@ func (p *Plan) propose(ctx context.Context, head repo.Head, rows []status.Row,
 // boxes are to be followed.
 func (p *Plan) useRows(rows []status.Row, err error) error {
 	p.rows = rows
+	p.rowsErr = err
 	if err == nil {
 		return nil
 	}

@@ -16,6 +16,8 @@ type Policy struct {
 	Flags map[string]contract.Role // the same for each flag. One that is not here is the console's own
 	// Reads are the flags with which the verb only reads, if it has no operands. Then a viewer may run it.
 	Reads []string
+	// Guards is the flag with which the verb only takes up the guard of a promote. Then whoever may promote may run it.
+	Guards string
 	// Upload is the flag whose files are sent along. No other may name a file, a URL or a command.
 	Upload string
 }
@@ -37,13 +39,16 @@ var Policies = map[string]Policy{
 		flagsFor(build, "at", "channel", "from", "halt-after", "json", "min-age", "now", "plan", "platform", "spread",
 			"timeout", "version", "wait", "wait-json", "yes"),
 		// These last longer than a promote, or undo what guards it.
-		flagsFor(owner, "expires", "replace", "strand"))},
-	"rollback": {Role: owner, Flags: flagsFor(owner, "channel", "halt-after", "json", "now", "plan", "strand", "timeout",
-		"to", "wait", "wait-json", "with-data", "yes")},
+		flagsFor(owner, "bake", "expires", "replace", "strand", "waves"))},
+	"rollback": {Role: owner, Guards: "halt-after", Flags: merged(
+		flagsFor(build, "channel", "halt-after", "json", "now", "timeout", "wait", "wait-json", "yes"),
+		flagsFor(owner, "plan", "strand", "to", "with-data"))},
+	"pause":    {Role: build, Flags: merged(flagsFor(build, "channel", "json", "plan"), flagsFor(owner, "strand"))},
+	"continue": {Role: build, Flags: merged(flagsFor(build, "channel", "json", "plan"), flagsFor(owner, "now", "strand"))},
 	"set": {Role: owner, Reads: []string{"box", "channel", "json"}, Flags: merged(
 		flagsFor(viewer, "box", "channel", "json"),
-		flagsFor(owner, "again", "at", "expires", "halt-after", "new", "now", "plan", "replace", "secret", "spread",
-			"strand", "timeout", "wait", "wait-json", "yes"))},
+		flagsFor(owner, "again", "at", "bake", "expires", "halt-after", "new", "now", "plan", "replace", "secret", "spread",
+			"strand", "timeout", "wait", "wait-json", "waves", "yes"))},
 	"refresh":      {Role: owner, Flags: flagsFor(owner, "channel", "expires", "json", "plan", "strand")},
 	"trust accept": {Role: owner, Flags: flagsFor(owner, "json", "plan")},
 	"token":        {Role: owner, Flags: flagsFor(owner, "allow", "deny", "fleet", "json", "only", "plan", "role")},
@@ -64,6 +69,9 @@ func (c Call) Permitted(user contract.Token, uploaded func(file string) bool) er
 	least := policy.Role
 	if c.onlyReads(policy) {
 		least = viewer
+	}
+	if _, guards := c.Flags[policy.Guards]; guards {
+		least = build
 	}
 	switch _, watches := c.Flags["watch"]; {
 	case c.ForPage && least != viewer:

@@ -13,7 +13,8 @@ import (
 	"sluice/internal/outcome"
 )
 
-// Refresh signs pointers again with a new expiry. No box changes what it runs.
+// Refresh signs pointers again: with a new expiry, and as complete once their waves have ended. No box changes
+// what it runs.
 type Refresh struct {
 	Component contract.Component // "": every pointer that expires
 	Channel   contract.Channel   // "": DefaultChannel of a component, and otherwise all
@@ -22,8 +23,9 @@ type Refresh struct {
 
 // A RefreshPlan has the pointers that a Refresh signs.
 type RefreshPlan struct {
-	Heads    []repo.Head
-	Collects bool // it also removes old releases from the store
+	Heads     []repo.Head // that get a new expiry
+	Completes []repo.Head // whose rollouts have finished
+	Collects  bool        // it also removes old releases from the store
 
 	request  Refresh
 	snapshot *repo.Snapshot
@@ -33,7 +35,15 @@ type RefreshPlan struct {
 // all others expire.
 func (r Refresh) Plan(ctx context.Context, s *repo.Snapshot) (*RefreshPlan, error) {
 	p := &RefreshPlan{Collects: r.Component == "" && r.Channel == "", request: r, snapshot: s}
-	targets, err := r.targets(ctx, s)
+	withWaves, err := headsWithWaves(ctx, s)
+	withWaves = slices.DeleteFunc(withWaves, func(head repo.Head) bool { return !r.concerns(head.Target()) })
+	if err == nil {
+		p.Completes, err = finishedHeads(ctx, s, withWaves)
+	}
+	if err != nil { // it must not let pointers expire
+		s.Notice(fmt.Sprintf("warning: can't tell which rollouts are complete: %s", err))
+	}
+	targets, err := r.targets(ctx, s, p.Completes)
 	errs := []error{err}
 	heads, unread := s.Heads(ctx, targets...)
 	for i, head := range heads {
@@ -49,14 +59,26 @@ func (r Refresh) Plan(ctx context.Context, s *repo.Snapshot) (*RefreshPlan, erro
 	return p, errors.Join(errs...)
 }
 
-func (r Refresh) targets(ctx context.Context, s *repo.Snapshot) ([]contract.Target, error) {
+func (r Refresh) concerns(t contract.Target) bool {
 	if r.Component != "" {
+		return t == contract.Target{Component: r.Component, Channel: cmp.Or(r.Channel, DefaultChannel)}
+	}
+	return r.Channel == "" || t.Channel == r.Channel
+}
+
+// targets returns those that are to get a new expiry. That there is none is no mistake if a rollout is completed.
+func (r Refresh) targets(ctx context.Context, s *repo.Snapshot, completes []repo.Head) ([]contract.Target, error) {
+	onlyCompletes := len(completes) > 0 && r.Renewal.Life == nil
+	if r.Component != "" {
+		if onlyCompletes && completes[0].Payload.ExpiresAt.IsZero() {
+			return nil, nil
+		}
 		return []contract.Target{{Component: r.Component, Channel: cmp.Or(r.Channel, DefaultChannel)}}, nil
 	}
 	targets, err := s.Expiring(ctx)
-	targets = slices.DeleteFunc(targets, func(t contract.Target) bool { return r.Channel != "" && t.Channel != r.Channel })
+	targets = slices.DeleteFunc(targets, func(t contract.Target) bool { return !r.concerns(t) })
 	switch life := r.Renewal.Life; {
-	case err != nil || len(targets) > 0:
+	case err != nil || len(targets) > 0 || onlyCompletes:
 	case r.Channel != "" || life != nil && *life > 0: // a timer with a mistake in it would do nothing for ever
 		err = outcome.Usage("no such pointer expires: there is nothing to renew. To let one expire, name its COMPONENT")
 	default:
@@ -65,22 +87,34 @@ func (r Refresh) targets(ctx context.Context, s *repo.Snapshot) ([]contract.Targ
 	return targets, err
 }
 
-// Commit signs the pointers, and returns them. If one fails, the others are still renewed.
-func (p *RefreshPlan) Commit(ctx context.Context) ([]repo.Head, error) {
+// A RefreshResult has the pointers that were signed.
+type RefreshResult struct{ Renewed, Completed []repo.Head }
+
+// Commit signs the pointers. If one fails, the others are still signed.
+func (p *RefreshPlan) Commit(ctx context.Context) (result RefreshResult, _ error) {
 	s := p.snapshot
-	var renewed []repo.Head
 	var errs []error
+	newest := map[contract.Target]repo.Head{}
+	for _, head := range p.Completes {
+		next, err := s.Revise(ctx, head, repo.Revision{Open: true})
+		if errs = append(errs, err); err == nil {
+			newest[head.Target()] = next
+			result.Completed = append(result.Completed, next)
+		}
+	}
 	for _, head := range p.Heads {
+		if completed, there := newest[head.Target()]; there {
+			head = completed
+		}
 		next, err := s.Refresh(ctx, head, p.request.Renewal)
-		errs = append(errs, err)
-		if err == nil {
-			renewed = append(renewed, next)
+		if errs = append(errs, err); err == nil {
+			result.Renewed = append(result.Renewed, next)
 		}
 	}
 	if p.Collects {
 		collect(ctx, s.Repo)
 	}
-	return renewed, errors.Join(errs...)
+	return result, errors.Join(errs...)
 }
 
 // collect removes old releases from the store. That it can't is no reason to fail: pointers expire, and a full store

@@ -49,7 +49,7 @@ func (r Rollback) Plan(ctx context.Context, s *repo.Snapshot) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Rollout: r.Rollout, snapshot: s}
+	p := newPlan(s, r.Rollout)
 	if r.Rollout.Guard.HaltAfter > 0 {
 		return p, resumeGuard(ctx, p, heads[0])
 	}
@@ -102,6 +102,13 @@ func (r Rollback) propose(ctx context.Context, p *Plan, head repo.Head, back rep
 	back.WithData = proposal.Data != nil && proposal.Data.Returns
 	if len(proposal.Rolls) > 0 {
 		p.parts = proposal.Rolls
+	}
+	if repo.DropsPolicy(head.Pointer) {
+		proposal.Warnings = append(proposal.Warnings, "an earlier Sluice may not know waves, so its next promote has none "+
+			"unless you give -waves again")
+	}
+	if back.Rollout, err = rolloutBack(ctx, p.snapshot, head, back.To); err != nil {
+		return err
 	}
 	p.Steps = append(p.Steps, Step{Proposal: proposal, head: head, rollback: &back})
 	return nil

@@ -56,10 +56,13 @@ type Setup struct {
 
 // Shown returns the lines that operators have set: all, or those that one box gets.
 func (s Setup) Shown(box contract.Label) contract.Setup {
-	lines := maps.Clone(s.Lines)
-	if common, there := lines[""]; there {
-		lines[""] = maps.Clone(common)
-		maps.DeleteFunc(lines[""], func(key, _ string) bool { return strings.Contains(key, "@") }) // see setups.AddFloors
+	lines := contract.Setup{}
+	for label, section := range s.Lines {
+		section = maps.Clone(section)
+		maps.DeleteFunc(section, func(key, _ string) bool { return contract.IsDerived(key) })
+		if label == "" || len(section) > 0 {
+			lines[label] = section
+		}
 	}
 	if box != "" {
 		return contract.Setup{"": lines.For(box)}
@@ -135,7 +138,11 @@ func (set Set) Plan(ctx context.Context, s *repo.Snapshot) (*Plan, error) {
 		return nil, err
 	}
 	warnOfDuplicates(s, lines)
-	p := &Plan{Rollout: set.Rollout, snapshot: s, parts: status.Rolls(before.Lines, after)}
+	if err := setups.AddMembers(ctx, s, before.Head.Channel, after); err != nil {
+		return nil, err
+	}
+	p := newPlan(s, set.Rollout)
+	p.parts = status.Rolls(before.Lines, after)
 	changes := setups.Differences(before.Lines, after)
 	same := len(changes) == 0 && !before.Head.PromotedAt.IsZero()
 	if same && len(lines) > 0 {
@@ -153,6 +160,8 @@ func (set Set) Plan(ctx context.Context, s *repo.Snapshot) (*Plan, error) {
 	case set.Rollout.changesNothing(before.Head, same, s.Now()):
 		p.skip(before.Head, Unchanged, "Nothing changes: this is promoted on channel %s already.", before.Head.Channel)
 		return p, nil
+	case same && set.Rollout.changesPolicy(before.Head):
+		changes = append(changes, "the setup stays the same, but later changes get other waves")
 	case same && set.Rollout.Urgent:
 		changes = append(changes, "the setup stays the same, but values that wait for a window take effect now")
 	}
@@ -211,10 +220,35 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 	if err := p.useRows(s.Rows(ctx)); err != nil {
 		return err
 	}
+	if err := p.checkGroups(ctx, channel, before.Lines, after); err != nil {
+		return err
+	}
 	rows := set.affected(p.rows, before.Head, after)
-	step, err := p.propose(ctx, before.Head, rows, forecast.Request{Upload: upload, Setup: after, Brief: set.Brief})
+	only := set.Scope.Box
+	exposed := func(r *status.Row) bool {
+		label := contract.Label(r.Label)
+		return len(p.parts) == 0 || p.repeats ||
+			len(status.Rolls(contract.Setup{"": before.Lines.For(label)}, contract.Setup{"": after.For(label)})) > 0
+	}
+	unfinished := unfinishedParts(ctx, s, before.Head)
+	if len(unfinished) > 0 {
+		p.parts = withParts(unfinished, p.parts)
+		rows = p.rows
+		only = ""
+		exposed = anyBox
+	}
+	step, err := p.propose(ctx, before.Head, rows, exposed, forecast.Request{Upload: upload, Setup: after, Brief: set.Brief})
 	if err != nil {
 		return err
+	}
+	step.Rollout = setupRollout(step.Rollout, before.Head, before.Lines, after, p.parts, only)
+	if len(unfinished) > 0 {
+		step.Warnings = append(step.Warnings, "some boxes have not taken the last change yet, and get it with this one")
+	}
+	if !maps.EqualFunc(before.Lines, after, func(a, b contract.Section) bool {
+		return a[contract.GroupKey] == b[contract.GroupKey]
+	}) {
+		step.Warnings = append(step.Warnings, setups.GroupWarnings(after)...)
 	}
 	step.Readers = readers
 	step.Changes = append(changes, "All of them then follow "+setups.Followed(after)+".")

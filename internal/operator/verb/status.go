@@ -10,10 +10,14 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/rotate"
+	"sluice/internal/operator/setups"
+	"sluice/internal/operator/userfile"
 	"sluice/internal/status"
+	"sluice/internal/waves"
 )
 
 // Status shows what boxes run, and which of them need a person.
@@ -21,13 +25,15 @@ type Status struct {
 	Words   []string // that a row must have; see status.Find
 	Channel string   // "": all
 	Remote  bool     // the files of this machine are not the reader's
+	Suggest bool     // a person reads it, and may be told once of what they don't use
 }
 
 // A StatusResult is what there is to see.
 type StatusResult struct {
 	Rows     []status.Row
 	Streams  []status.Stream
-	PastDays int // how far the streams go back
+	PastDays int              // how far the streams go back
+	Rollouts []status.Rollout // of the promotes that have waves, or are paused
 	Advice   []string
 	Expiries []string
 }
@@ -47,6 +53,20 @@ func (request Status) Read(ctx context.Context, s *repo.Snapshot) (StatusResult,
 	}
 	result := StatusResult{Rows: rows, Advice: Advice(s, all, request.Remote),
 		Expiries: status.Expiries(rows, s.Trust, s.Now())}
+	for _, p := range (status.Survey{Rows: rows}).Pointers() {
+		if !status.HasRollout(*p) {
+			continue
+		}
+		if rollout, err := s.Rollout(ctx, *p, all); err != nil {
+			result.Advice = append(result.Advice, err.Error())
+		} else {
+			result.Rollouts = append(result.Rollouts, rollout)
+		}
+	}
+	result.Advice = append(result.Advice, groupAdvice(ctx, s, all)...)
+	if request.Suggest {
+		result.Advice = append(result.Advice, suggestWaves(s, all)...)
+	}
 	result.Streams, result.PastDays = status.Streams(rows, s.Now())
 	if len(request.Words) == 0 && request.Channel == "" {
 		result.Streams = append(result.Streams, Unfollowed(ctx, s, result.Streams)...)
@@ -54,12 +74,18 @@ func (request Status) Read(ctx context.Context, s *repo.Snapshot) (StatusResult,
 	return result, nil
 }
 
-// Problem returns an error if a box needs a person, or a document has expired or expires soon.
+// Problem returns an error if a box or a rollout needs a person, or a document has expired or expires soon.
 func (r StatusResult) Problem() error {
 	needy := 0
 	for _, row := range r.Rows {
 		if row.NeedsPerson() {
 			needy++
+		}
+	}
+	for _, rollout := range r.Rollouts {
+		if rollout.NeedsPerson() && needy+len(r.Expiries) == 0 {
+			return fmt.Errorf("the rollout of %s has %s", status.PromoteName(rollout.Target(), string(rollout.Version)),
+				rollout.State)
 		}
 	}
 	if needy+len(r.Expiries) == 0 {
@@ -105,6 +131,51 @@ func Advice(s *repo.Snapshot, rows []status.Row, remote bool) []string {
 	return out
 }
 
+// groupAdvice names the boxes whose place in a group is out of date.
+func groupAdvice(ctx context.Context, s *repo.Snapshot, rows []status.Row) (advice []string) {
+	for _, p := range (status.Survey{Rows: rows}).Pointers() {
+		if p.Component != layout.Box || p.Payload.Rollout == nil { // a setup with groups always has one
+			continue
+		}
+		setup, _, err := s.SetupOf(ctx, p.Payload.Current)
+		roster, rosterErr := s.Roster(ctx)
+		if text := setups.GroupAdvice(p.Channel, setup, roster.Boxes); err == nil && rosterErr == nil && text != "" {
+			advice = append(advice, text)
+		}
+	}
+	return advice
+}
+
+// suggestedFile is there once this machine has suggested waves.
+const suggestedFile = "suggested-waves"
+
+// suggestWaves tells the operator of an earlier deployment once that a channel could have waves.
+func suggestWaves(s *repo.Snapshot, rows []status.Row) []string {
+	if s.Trust.Document.Deployment.HasWaves() || s.Home.Dir == "" || userfile.Exists(s.Home.Path(suggestedFile)) {
+		return nil
+	}
+	able := map[contract.Target]int{}
+	var found contract.Target
+	for i := range rows {
+		r := &rows[i]
+		if r.Pointer == nil || r.New || !forecast.WritesReceipts(r) {
+			continue
+		}
+		if r.Pointer.Payload.Policy != nil {
+			return nil
+		}
+		target := r.Pointer.Target()
+		if able[target]++; able[target] == waves.DefaultFrom && r.Component != layout.Box && r.Component != layout.Pipeline {
+			found = target
+		}
+	}
+	if found.Component == "" || userfile.Disk.WriteFile(s.Home.Path(suggestedFile), nil, 0o600) != nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("A bad release of %s would reach all boxes of channel %s. To let it stop by itself, add "+
+		"-waves %s to its next promote: later ones inherit that", found.Component, found.Channel, waves.DefaultPolicy().Waves)}
+}
+
 // Unfollowed returns what is promoted where no box follows it.
 func Unfollowed(ctx context.Context, snapshot *repo.Snapshot, followed []status.Stream) (out []status.Stream) {
 	all, err := snapshot.Targets(ctx)
@@ -128,6 +199,9 @@ func Survey(ctx context.Context, snapshot *repo.Snapshot) status.Survey {
 	s := status.Survey{Deployment: snapshot.Trust.Document.Deployment, Store: snapshot.Store.String(), At: snapshot.Now()}
 	rows, err := snapshot.Rows(ctx)
 	if s.Err = cmp.Or(err, ctx.Err()); s.Err != nil { // a look that is cut short has rows, which can't be read
+		return s
+	}
+	if s.Rollouts, s.Err = snapshot.Rollouts(ctx, rows); s.Err != nil {
 		return s
 	}
 	s.Trust = snapshot.Trust

@@ -9,6 +9,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
+	"sluice/internal/status"
 )
 
 // Update promotes a release.
@@ -41,7 +42,7 @@ func (u Update) Plan(ctx context.Context, s *repo.Snapshot, progress Progress) (
 	if u.Replace {
 		s = s.Replacing()
 	}
-	p := &Plan{Rollout: u.Rollout, snapshot: s}
+	p := newPlan(s, u.Rollout)
 	uploads, err := u.Source.uploads(ctx, u, p, progress)
 	if err != nil || len(uploads) == 0 {
 		return p, err
@@ -61,14 +62,19 @@ func (u Update) Plan(ctx context.Context, s *repo.Snapshot, progress Progress) (
 		if errs[0] != nil {
 			return nil, errs[0]
 		}
-		step, err := p.propose(ctx, heads[0], p.rows, forecast.Request{Upload: upload, Brief: u.Brief})
+		step, err := p.propose(ctx, heads[0], p.rows, anyBox, forecast.Request{Upload: upload, Brief: u.Brief})
 		if err != nil {
 			return nil, err
 		}
 		step.Warnings = append(releaseWarnings(upload, heads[0], heads[1], errs[1]), step.Warnings...)
+		if step.Source = p.source; p.source != nil && len(p.source.Failed) > 0 {
+			step.Warnings = append(step.Warnings, failedOn(upload.Component, upload.Release.Version, *p.source))
+		}
 	}
 	return p, p.checkGuard(p.Proposals()...)
 }
+
+func anyBox(*status.Row) bool { return true }
 
 // releaseWarnings say what is unusual about a release, given what is on its channel and on the canary's.
 func releaseWarnings(upload repo.Upload, head, canary repo.Head, canaryErr error) (warnings []string) {

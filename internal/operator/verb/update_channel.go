@@ -12,6 +12,7 @@ import (
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/userfile"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 	"sluice/internal/trust"
 )
 
@@ -19,7 +20,8 @@ import (
 type OtherChannel struct {
 	Channel contract.Channel
 	// With MinAge a timer can run the update. Then this machine must have found the release on the other channel for that
-	// long, and no operator may have gone back from it.
+	// long, an accepted box must be healthy on it there, none may have failed it, and no operator may have gone back from
+	// it.
 	MinAge *time.Duration
 }
 
@@ -38,6 +40,13 @@ func (from OtherChannel) uploads(ctx context.Context, u Update, p *Plan, _ Progr
 	if u.Rollout.changesNothing(head, same, s.Now()) {
 		p.skip(head, Unchanged, "%s is %s on %s already, as on %s.", u.Component, release.Version, u.Channel, from.Channel)
 		return nil, nil
+	}
+	rows, err := s.Rows(ctx)
+	if err == nil {
+		record := status.RecordOf(source.Pointer, rows)
+		p.source = &record
+	} else if from.MinAge != nil {
+		return nil, err
 	}
 	if from.MinAge != nil {
 		if err := skipUnlessProven(ctx, p, source, head, *from.MinAge); err != nil || len(p.Skips) > 0 {
@@ -89,15 +98,27 @@ func skipUnlessProven(ctx context.Context, p *Plan, source, head repo.Head, minA
 	if err != nil {
 		return err
 	}
-	if due := first.Add(minAge); due.After(s.Now()) {
+	switch due := first.Add(minAge); {
+	case len(p.source.Failed) > 0:
+		p.skip(head, FailedThere, "%s: it is not promoted to %s.", failedOn(source.Component, version, *p.source), head.Channel)
+	case source.Rollout().Paused():
+		p.skip(head, FailedThere, "%s is paused: it is not promoted to %s.", status.ReleaseName(source.Pointer), head.Channel)
+	case due.After(s.Now()):
 		p.skip(head, TooYoung, "%s is %s on %s only since %s, as far as this machine knows: it can be promoted to %s from "+
 			"%s on.", source.Component, version, source.Channel, first.Format(time.RFC3339), head.Channel,
 			due.Format(time.RFC3339))
-	} else if head.WentBack(version) {
+	case head.WentBack(version):
 		p.skip(head, RolledBack, "%s was rolled back from %s on %s: to promote it again, leave out -min-age.",
 			source.Component, version, head.Channel)
+	case len(p.source.Healthy) == 0:
+		p.skip(head, Unproven, "No accepted box is healthy on %s, so nothing says that it works: it is not promoted to %s. "+
+			"See 'sluice status %s %s'.", status.ReleaseName(source.Pointer), head.Channel, source.Component, source.Channel)
 	}
 	return nil
+}
+
+func failedOn(c contract.Component, version contract.Version, record status.Record) string {
+	return fmt.Sprintf("%s %s has failed on channel %s, on %s", c, version, record.Channel, status.Some(record.Failed))
 }
 
 // CurrentFile has since when this machine has found the current releases on their channels.

@@ -28,7 +28,9 @@ const (
 	trust     kind = "trust"
 	asset     kind = "bootstrap"
 	heartbeat kind = "heartbeat"
-	keys      kind = "keys" // that a box signs its heartbeats with; written once
+	keys      kind = "keys"    // that a box signs its heartbeats with; written once
+	receipt   kind = "receipt" // which all boxes of its fleet may read
+	news      kind = "news"    // of receipts
 )
 
 // An ask is a request of a valid form. caller.may decides whether the caller may make it.
@@ -36,10 +38,13 @@ type ask struct {
 	kind   kind
 	fleet  string         // fleet whose part of the store is asked for; "" for the store itself
 	key    string         // in that part
-	label  contract.Label // of the box that a heartbeat or keys belong to
-	wait   time.Duration  // for the bell
-	offset int64          // first byte of an asset; -1 for all of it
-	size   int64          // of what is written
+	label  contract.Label // of the box that a heartbeat, a receipt or keys belong to
+	wait   time.Duration  // for the bell, or for news
+	writes bool
+	boxes  []contract.Label // of which news is wanted
+	cursor int64            // since when
+	offset int64            // first byte of an asset; -1 for all of it
+	size   int64            // of what is written
 }
 
 // A refusal is an answer that the door gives without asking the store.
@@ -56,7 +61,7 @@ var (
 	// The characters of a key. An attacker could otherwise hide a ".." in an escape.
 	targetForm = regexp.MustCompile(`^/[A-Za-z0-9._/-]+$`)
 	assetForm  = regexp.MustCompile(`^bootstrap/([^/]+)/([^/]+)/([^/]+)$`)
-	ownForm    = regexp.MustCompile(`^status/(boxes|keys|logs)/([^/]+)\.(json|age)$`)
+	ownForm    = regexp.MustCompile(`^status/(boxes|keys|logs|receipts)/([^/]+)\.(json|age)$`)
 	rangeForm  = regexp.MustCompile(`^bytes=(0|[1-9][0-9]{0,17})-$`)
 	waitForm   = regexp.MustCompile(`^wait=([1-9][0-9]?)s$`)
 )
@@ -86,8 +91,8 @@ func parse(r *http.Request) (ask, error) {
 	}
 	if asked {
 		m := waitForm.FindStringSubmatch(query)
-		if m == nil || a.kind != bell || r.Method != http.MethodGet {
-			return a, refuse(http.StatusBadRequest, "only control/serial takes a query: wait=1s to wait=60s")
+		if m == nil || a.kind != bell && a.kind != news || r.Method != http.MethodGet {
+			return a, refuse(http.StatusBadRequest, "only control/serial and status/receipts/news take a query: wait=1s to wait=60s")
 		}
 		s, _ := strconv.Atoi(m[1])
 		wait := time.Duration(s) * time.Second
@@ -96,7 +101,30 @@ func parse(r *http.Request) (ask, error) {
 		}
 		a.wait = min(wait, store.MaxWait)
 	}
+	if err := a.readNews(r.Header); err != nil {
+		return a, err
+	}
 	return a, a.ranges(r)
+}
+
+// readNews reads of which boxes news is wanted.
+func (a *ask) readNews(header http.Header) (err error) {
+	if a.kind != news {
+		return nil
+	}
+	if cursor := header.Get(store.CursorHeader); cursor != "" {
+		if a.cursor, err = strconv.ParseInt(cursor, 10, 64); err != nil {
+			return refuse(http.StatusBadRequest, "this is no cursor of a door")
+		}
+	}
+	for name := range strings.FieldsSeq(header.Get(store.BoxesHeader)) {
+		label, err := contract.Parse[contract.Label](name)
+		if err != nil || len(a.boxes) == contract.MaxGroup {
+			return refuse(http.StatusBadRequest, fmt.Sprintf("%s must name up to %d boxes", store.BoxesHeader, contract.MaxGroup))
+		}
+		a.boxes = append(a.boxes, label)
+	}
+	return nil
 }
 
 // shape finds out which kind of object a key names.
@@ -110,6 +138,8 @@ func (a *ask) shape() bool {
 	switch {
 	case a.key == contract.SerialKey:
 		a.kind = bell
+	case a.key == store.ReceiptNewsKey:
+		a.kind = news
 	case isPointer:
 		a.kind = pointer
 	case isTrust:
@@ -124,8 +154,11 @@ func (a *ask) shape() bool {
 	case own != nil:
 		label, err := contract.Parse[contract.Label](own[2])
 		a.kind, a.label = heartbeat, label
-		if own[1] == "keys" {
+		switch own[1] {
+		case "keys":
 			a.kind = keys
+		case "receipts":
+			a.kind = receipt
 		}
 		return err == nil && (own[1] == "logs") == (own[3] == "age")
 	}
@@ -155,6 +188,7 @@ func (a *ask) method(r *http.Request) error {
 		return refuse(http.StatusPreconditionFailed, "a box writes without conditions")
 	}
 	a.size = r.ContentLength
+	a.writes = true
 	return nil
 }
 

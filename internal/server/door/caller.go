@@ -33,7 +33,7 @@ func (c caller) may(a ask) error {
 	if a.fleet != c.fleet {
 		return refuse(http.StatusForbidden, "this belongs to another fleet")
 	}
-	if a.label != "" && a.label != c.label {
+	if a.label != "" && a.label != c.label && (a.kind != receipt || a.writes) {
 		return refuse(http.StatusForbidden, "this belongs to another box")
 	}
 	return nil

@@ -1,6 +1,6 @@
 // Package door is a stateless HTTP server in front of a private store, for boxes that
 // have no credentials for the store. It serves only the objects that a box needs, and
-// does not look into them. A box can write two objects: its heartbeat, and once its keys.
+// does not look into them. A box can write its heartbeat, its logs and its receipt, and once its keys.
 //
 // It proves nothing about what it serves. Boxes check signatures and digests as they
 // would without a door. So an attacker who takes over the door can do no more than one
@@ -57,6 +57,7 @@ type Door struct {
 	callers, strangers serve.Limits
 	guests             serve.Guests
 	bells              bells
+	receipts           *receipts
 	metrics            *metrics
 	closing            context.Context // ends when the door closes, so that no request waits longer
 }
@@ -66,6 +67,7 @@ type Door struct {
 func (d *Door) Run(ctx context.Context) {
 	d.closing = ctx
 	d.metrics = newMetrics()
+	d.receipts = newReceipts()
 	d.bells.poll, d.bells.each = d.Poll, map[string]*ring{}
 	d.loadTokens(ctx)
 	go repeat(ctx, tokenEvery, func() { d.loadTokens(ctx) })
@@ -175,6 +177,9 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request, a ask) error {
 		return d.take(w, r, s, a)
 	case a.kind == asset:
 		return d.stream(w, r, s, a)
+	case a.kind == news:
+		d.tellNews(w, r, a)
+		return nil
 	}
 	limit := int64(contract.MaxReport) // the largest of all that a box reads at once
 	unless := tag(r.Header.Get("If-None-Match"))
@@ -188,7 +193,11 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request, a ask) error {
 	} else {
 		ctx, cancel := context.WithTimeout(r.Context(), storeTime)
 		defer cancel()
-		o, err = s.Get(ctx, a.key, limit, unless)
+		if a.kind == receipt {
+			o, err = d.receipts.get(ctx, d.closing, s, caller{a.label, a.fleet})
+		} else {
+			o, err = s.Get(ctx, a.key, limit, unless)
+		}
 	}
 	if errors.Is(err, store.ErrNotModified) {
 		w.Header().Set("ETag", quote(unless))
@@ -207,6 +216,20 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request, a ask) error {
 	}
 	_, _ = w.Write(o.Data) // the caller may have gone
 	return nil
+}
+
+// tellNews answers once some boxes have written receipts, or the wait is over.
+func (d *Door) tellNews(w http.ResponseWriter, r *http.Request, a ask) {
+	ctx, cancel := context.WithTimeout(r.Context(), a.wait)
+	defer cancel()
+	changed, next := d.receipts.wait(ctx, d.closing, a.fleet, a.boxes, a.cursor)
+	var names []string
+	for _, label := range changed {
+		names = append(names, string(label))
+	}
+	w.Header().Set(store.BoxesHeader, strings.Join(names, " "))
+	w.Header().Set(store.CursorHeader, strconv.FormatInt(next, 10))
+	w.WriteHeader(http.StatusNoContent)
 }
 
 // quote and tag convert a store's ETag to that of HTTP, and back (RFC 9110, 8.8.3).
@@ -279,6 +302,9 @@ func (d *Door) take(w http.ResponseWriter, r *http.Request, s store.Store, a ask
 	ctx, cancel := context.WithTimeout(r.Context(), storeTime)
 	defer cancel()
 	etag, err := store.PutBytes(ctx, s, a.key, data, store.Condition{IfNone: a.kind == keys})
+	if a.kind == receipt { // also if the store's answer was lost
+		d.receipts.wrote(caller{a.label, a.fleet})
+	}
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,40 @@
+package status
+
+import (
+	"slices"
+
+	"sluice/internal/contract"
+)
+
+// A Record is what has come of a release on the accepted boxes of one channel.
+type Record struct {
+	Channel contract.Channel `json:"channel"`
+	Healthy []contract.Label `json:"healthy"` // they run it now, and all is well
+	Failed  []contract.Label `json:"failed"`  // by the fault of the release, the last time that they tried it
+	Others  int              `json:"others"`
+}
+
+// RecordOf returns what has come of the current release of a pointer. rows are those of all boxes.
+func RecordOf(p contract.Pointer, rows []Row) Record {
+	record := Record{Channel: p.Channel, Healthy: []contract.Label{}, Failed: []contract.Label{}}
+	version := p.Payload.Current.Version
+	for r, verdict := range Verdicts(rows, p, nil) {
+		if r.New { // whoever has the deployment file can make one up
+			continue
+		}
+		// A silent box, or one that is about to try again, has no verdict on it now.
+		last := slices.IndexFunc(r.Endings, func(e contract.Ended) bool {
+			return e.Version == version && (EndedWell(e) || EndedBadly(e))
+		})
+		failedBefore := last >= 0 && EndedBadly(r.Endings[last]) && r.Endings[last].Reason.Code().Blames()
+		switch {
+		case verdict.Progress == Done && verdict.Health == Healthy:
+			record.Healthy = append(record.Healthy, contract.Label(r.Label))
+		case verdict.Blames || failedBefore:
+			record.Failed = append(record.Failed, contract.Label(r.Label))
+		default:
+			record.Others++
+		}
+	}
+	return record
+}
