@@ -59,7 +59,7 @@ func run(ctx context.Context, o *options) error {
 		return outcome.Usage("-poll must be positive, and -grace not negative")
 	}
 	if (o.clientCA == "") != (o.domain == "") {
-		return outcome.Config("-client-ca and -domain need each other: a certificate only counts for one SPIFFE domain")
+		return outcome.Config("-client-ca and -domain need each other: a certificate is only valid for one SPIFFE domain")
 	}
 	s, err := store.Open(o.store)
 	if err != nil {

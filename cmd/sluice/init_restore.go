@@ -34,7 +34,7 @@ type missingBundleDocument struct {
 }
 
 func (f *initFlags) restoreFlag() {
-	f.set.BoolVar(&f.restore, "restore", false, "write a store that was lost anew, from what this machine keeps of it")
+	f.set.BoolVar(&f.restore, "restore", false, "restore a store that was lost, from what this machine keeps of it")
 	program.IgnoreVariable(f.set, "restore")
 }
 

@@ -40,7 +40,7 @@ type monitor struct {
 
 func newMonitorFlags(set *flag.FlagSet) *monitorFlags {
 	m := &monitorFlags{}
-	set.StringVar(&m.hook, "notify", "", "POST what somebody has to know to this `URL`, as JSON; keep a secret one in "+
+	set.StringVar(&m.hook, "notify", "", "POST events to this `URL`, as JSON; keep a secret one in "+
 		"SLUICE_NOTIFY")
 	set.StringVar(&m.command, "exec", "", "run this shell `command` for it, with the JSON on its standard input")
 	// Not -metrics: whoever has exported SLUICE_METRICS for `sluice box` must still get a table here.

@@ -238,7 +238,7 @@ var screens = map[string]func(p *screen.Page){
 	},
 	"wait-begin": rolling(2*time.Second, func(n int, r status.Row) status.Row {
 		if n == 8 {
-			return in(r, status.Waiting, "1.4.1", "unseen: last seen 3m ago, has not heard of it")
+			return in(r, status.Waiting, "1.4.1", "unseen: last seen 3m ago, has not seen it")
 		}
 		return in(r, status.Waiting, "1.4.1", "spread")
 	}),
@@ -251,7 +251,7 @@ var screens = map[string]func(p *screen.Page){
 		case n == 4:
 			return in(r, status.Rolling, "1.4.1", "rolling: proving itself, begun 12s ago")
 		case n == 8:
-			return in(r, status.Waiting, "1.4.1", "unseen: last seen 5m ago, has not heard of it")
+			return in(r, status.Waiting, "1.4.1", "unseen: last seen 5m ago, has not seen it")
 		}
 		return in(r, status.Waiting, "1.4.1", "spread")
 	}),

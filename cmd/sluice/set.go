@@ -42,7 +42,7 @@ func setVerb() *ffcli.Command {
 			"  sluice set hello.PASSWORD -secret [-channel stable] [-box NAME] [-now]",
 		FlagSet: f.set,
 		LongHelp: "COMPONENT=CHANNEL lets boxes follow a component, and COMPONENT= takes it away. COMPONENT.NAME=VALUE is\n" +
-			"a value of it, and SLUICE_KEY=VALUE a key of box.conf. An empty value takes a line away. Without\n" +
+			"a value of it, and SLUICE_KEY=VALUE a key of box.conf. An empty value removes a line. Without\n" +
 			"operands it prints what is promoted now.\n\n" +
 			"With -secret, a terminal asks for the secret. Anything else is read to its end, byte for byte, and needs\n" +
 			"-yes. Only accepted boxes that the line is for can read it, and operators.",

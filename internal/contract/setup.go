@@ -134,7 +134,7 @@ func CheckLine(label Label, key, value string) error {
 		_, err := Parse[Target](key)
 		_, terr := Parse[Time](value)
 		if label != "" {
-			terr = fmt.Errorf("%q counts for all boxes", clip(key))
+			terr = fmt.Errorf("%q is for all boxes", clip(key))
 		}
 		return errors.Join(err, terr)
 	case strings.HasPrefix(key, "SLUICE_"):

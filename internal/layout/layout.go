@@ -32,7 +32,7 @@ const (
 	Pending      Place = "/data/sluice/{component}/incoming/pending.json"
 	Downloads    Place = "/data/sluice/{component}/incoming/downloads.json"
 	Turn         Place = "/data/sluice/{component}/incoming/turn.json"
-	Bakes        Place = "/data/sluice/sluice/incoming/bakes.json"
+	Bakes        Place = "/data/sluice/{component}/incoming/bakes.json"
 	PointerStep  Place = "/data/sluice/{component}/incoming/trust-{n}.json"
 	FetchedMark  Place = "/data/sluice/{component}/incoming/mark"
 	Fetched      Place = "/data/sluice/{component}/incoming/mark/fetched"
@@ -151,7 +151,7 @@ var Table = []Row{
 	{Etc, Folder, 0o755, UserRoot, UserRoot, "enroll", "all", "settings of the box's owner"},
 	{BoxConf, File, 0o644, UserRoot, UserRoot, "enroll", "all", "SLUICE_ keys of the box; no secrets"},
 	{ComponentConf, File, 0o644, UserRoot, UserRoot, "the owner of the box", "all",
-		"where he wants a component otherwise than promoted: its channel, or none"},
+		"the owner's choice for a component: its channel, or none"},
 	{Identity, Folder, 0o700, UserRoot, UserRoot, "enroll", "systemd (LoadCredential=)",
 		"credentials for the store, and the key that signs heartbeats"},
 	{SecretsKey, File, 0o600, UserRoot, UserRoot, "enroll", "root",
@@ -173,7 +173,7 @@ var Table = []Row{
 	{Turn, File, 0o640, UserFetch, UserVerify, "fetch", "fetch",
 		"how long fetch has waited in its wave or window, and whether the rollout is paused"},
 	{Bakes, File, 0o640, UserFetch, UserVerify, "fetch", "fetch",
-		"what the box's receipt says, of all components, and how long each has been healthy"},
+		"only of component sluice: what the box's receipt says, and how long each promote has been healthy"},
 	{FetchedMark, Folder, 0o2770, UserFetch, UserVerify, "fetch", "verify",
 		"holds the marker, so that verify can remove it"},
 	{Fetched, Marker, 0, UserFetch, UserVerify, "fetch", "sluice-verify@.path", "something to verify"},
@@ -220,7 +220,7 @@ var Table = []Row{
 	{Sets, Folder, 0o755, UserRoot, UserRoot, "stage, enroll", "all",
 		"<version>: never changes; .<version>.partial while it is copied"},
 	{Edited, Tree, 0o755, UserRoot, UserRoot, "stage", "the owner of the box",
-		"what he had changed in a set that was made again, for him to look at"},
+		"what the owner had changed in a set that was repaired"},
 	{Current, Link, 0, UserRoot, UserRoot, "apply, recover", "units", "the set that units run from"},
 	{Good, Link, 0, UserRoot, UserRoot, "apply, recover", "units of root", "the last set that passed a gate here"},
 	{Trial, File, 0o644, UserRoot, UserRoot, "apply, heal, stage", "all",

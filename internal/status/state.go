@@ -312,7 +312,7 @@ func (o observation) offTarget() (State, reason.List) {
 		return Ahead, reason.List{reason.Of(reason.Ahead, "it has seen a newer promote than the store shows")}
 	case heard.Before(p.PromotedAt.Add(-storeTick)) && o.Target != string(p.Payload.Current.Version):
 		// What it waits for belongs to an earlier promote.
-		detail := "last seen " + phrase.When(heard, o.now) + ", has not heard of it"
+		detail := "last seen " + phrase.When(heard, o.now) + ", has not seen it"
 		if o.now.Sub(p.PromotedAt.Time) > LateAfter {
 			return Behind, reason.List{{Code: reason.Behind, Detail: detail}}
 		}

@@ -92,7 +92,7 @@ func TestTrustMovesAndPointersExpire(t *testing.T) {
 	// and he promotes what would run as root. The operator's timer must not sign it.
 	f.takeOver(t, p, alice+".pub")
 	out, err := f.Sluice(ctx, "refresh", "-store", f.Store, "-key", alice+".key")
-	if said := fmt.Sprint(out, err); err == nil || !strings.Contains(said, "SOMEBODY ELSE WRITES TO YOUR STORE") {
+	if said := fmt.Sprint(out, err); err == nil || !strings.Contains(said, "YOUR STORE MAY BE COMPROMISED") {
 		t.Errorf("the operator is told %q", said)
 	}
 	err = Until(ctx, "the box to refuse it", RollTime, func() (bool, error) {

@@ -244,7 +244,7 @@ func (m *model) mark(kind string) mark {
 // lines returns the setup that is promoted.
 func (m *model) lines() lines { return m.channels[setups].current().release.lines }
 
-// set promotes a setup in which some lines differ. An empty value takes a line away.
+// set promotes a setup in which some lines differ. An empty value removes a line.
 func (m *model) set(edits lines, urgent bool) {
 	m.effects.newSetup = true
 	next := maps.Clone(m.lines())

@@ -153,7 +153,7 @@ func (f *forecaster) begin(b boxView, r *status.Row, to contract.Version) Effect
 		e.wait(reason.Held, "the owner of this box has stopped updates")
 	}
 	if promoted.State == status.Silent {
-		e.wait(reason.Silent, "the box is not heard")
+		e.wait(reason.Silent, "the box has no recent heartbeat")
 	}
 	if r.State == status.Rolling {
 		e.Unsure = append(e.Unsure, fmt.Sprintf("%s is rolling, and may be another build by then", e.Component))

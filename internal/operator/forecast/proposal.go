@@ -218,7 +218,7 @@ func (p Proposal) CanHalt(haltAfter int) error {
 		}
 	}
 	if n < haltAfter {
-		return outcome.Config("-halt-after %d: only boxes that you have accepted count, and channel %s has %d of them. See "+
+		return outcome.Config("-halt-after %d: only accepted boxes can halt a promote, and channel %s has %d of them. See "+
 			"'sluice trust accept'", haltAfter, p.Channel, n)
 	}
 	return nil

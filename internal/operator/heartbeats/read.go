@@ -153,7 +153,7 @@ func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 	}
 	all.Wait()
 	if len(unexpected) > 0 { // a person could take such a name for a command
-		r.Notice(fmt.Sprintf("Strange objects in %s: %d, such as %q. No box has written them: find out who did, and "+
+		r.Notice(fmt.Sprintf("Unexpected objects in %s: %d, such as %q. No box has written them: find out who did, and "+
 			"remove them", r.Store, len(unexpected), unexpected[0]))
 	}
 	slices.SortFunc(answers, func(a, b *listedHeartbeat) int { return cmp.Compare(a.Key, b.Key) }) // not every store does

@@ -82,7 +82,7 @@ func Command(line string) Listener {
 // A ListenerError says that an event could not be delivered.
 type ListenerError struct{ err error }
 
-func (e *ListenerError) Error() string { return "somebody could not be told: " + e.err.Error() }
+func (e *ListenerError) Error() string { return "notification failed: " + e.err.Error() }
 
 func (e *ListenerError) Unwrap() error { return e.err }
 

@@ -129,8 +129,8 @@ func (h *Home) CheckVersions(p contract.Pointer, remember bool) (fresh []contrac
 			case there && before && digest != a.ManifestSHA256:
 				return nil, outcome.Refuse(reason.Mutated,
 					"%s for %s is signed with other bytes than before (manifest %s, now %s). "+
-						"A version never changes: give your new build another one. If nobody has, somebody has a key that "+
-						"counts: see 'A key is stolen' in the guide", r.Version, platform, digest, a.ManifestSHA256)
+						"A version never changes: give your new build another one. If nobody has, a trusted key is "+
+						"compromised: see 'A key is stolen' in the guide", r.Version, platform, digest, a.ManifestSHA256)
 			case there && !before:
 				known.Versions = known.Versions.With(r.Version, a.ManifestSHA256, func(contract.Version) bool { return false })
 				changed = true

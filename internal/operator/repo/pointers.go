@@ -208,11 +208,11 @@ func (s *Snapshot) CheckMajor(ctx context.Context, t contract.Target) error {
 			_, err = s.Trust.Vouches(t, e)
 		}
 		if err != nil && !contract.IsUpgrade(err) { // no box reads it
-			s.Notice(fmt.Sprintf("Nobody who counts has signed %q of %s: find out who wrote it, and remove it", key, s.Store))
+			s.Notice(fmt.Sprintf("No trusted key has signed %q of %s: find out who wrote it, and remove it", key, s.Store))
 			continue
 		}
 		return outcome.Refuse(reason.UpgradeNeeded, "%s on %s also has a pointer of major %d, %q, which this sluice can't "+
-			"write: upgrade this sluice first, or some boxes will not hear of the promote", t.Component, t.Channel, major, key)
+			"write: upgrade this sluice first, or some boxes will not see the promote", t.Component, t.Channel, major, key)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func (s *Snapshot) readRoster(ctx context.Context) (heartbeats.Roster, error) {
 	}
 	if own.PromotedAt.After(theirs.PromotedAt.Time) {
 		s.Notice(fmt.Sprintf("%s does not have the newest list of accepted boxes: somebody has removed or replaced it. Find "+
-			"out who. This machine's own copy counts", s.Store))
+			"out who. This machine uses its own copy", s.Store))
 		theirs.Boxes = own
 	}
 	list := theirs

@@ -59,7 +59,7 @@ func compareTrust(ctx context.Context, h *profile.Home, s store.Store, set trust
 	refuse := func(code reason.Code, format string, args ...any) error {
 		if other := claimedDeployment(ctx, s, set); other != "" {
 			return outcome.Refuse(reason.WrongDeployment, "%s says that it is of deployment %s, not of %s. Nothing was "+
-				"signed. Check -store and SLUICE_STORE. If the store is right, SOMEBODY ELSE WRITES TO YOUR STORE: find out who",
+				"signed. Check -store and SLUICE_STORE. If the store is right, YOUR STORE MAY BE COMPROMISED: find out who",
 				s, other, set.Document.Deployment)
 		}
 		return outcome.Refuse(code, format, args...)
@@ -70,7 +70,7 @@ func compareTrust(ctx context.Context, h *profile.Home, s store.Store, set trust
 			return errors.Join(err, &outcome.ConfigError{Err: fmt.Errorf("%s %w", s, ErrNoDeployment)})
 		}
 		return refuse(reason.Replay,
-			"%s does not have trust document %d, which is trusted here: SOMEBODY ELSE WRITES TO YOUR STORE, or has put an old "+
+			"%s does not have trust document %d, which is trusted here: YOUR STORE MAY BE COMPROMISED, or somebody has put an old "+
 				"copy of it back. Nothing was signed. Find out who may write to the store. %s", s, set.Number, howToRestore)
 	}
 	if err != nil {
@@ -82,7 +82,7 @@ func compareTrust(ctx context.Context, h *profile.Home, s store.Store, set trust
 		return nil
 	}
 	return refuse(reason.BadSignature, "trust document %d of %s is not the one trusted here. Is it the "+
-		"store of another deployment? If not, SOMEBODY ELSE WRITES TO YOUR STORE. Nothing was signed, and boxes refuse what "+
+		"store of another deployment? If not, YOUR STORE MAY BE COMPROMISED. Nothing was signed, and boxes refuse what "+
 		"they sign. Change who may write there. %s", set.Number, s, howToRestore)
 }
 
@@ -105,14 +105,14 @@ func explainUntrusted(s store.Store, n int, err error) error {
 	if !outcome.IsRefused(err) {
 		return err
 	}
-	return fmt.Errorf("%w. SOMEBODY ELSE WRITES TO YOUR STORE. Nothing was signed, and boxes refuse that document, too. "+
+	return fmt.Errorf("%w. YOUR STORE MAY BE COMPROMISED. Nothing was signed, and boxes refuse that document, too. "+
 		"Change who may write there, then remove %s of %s", err, contract.TrustKey(n), s)
 }
 
 // ErrNoDeployment says that a store has no trust document: nobody has run `sluice init` on
 // it, or it is not the store but, say, the folder that it is mounted on.
 var ErrNoDeployment = errors.New("holds no deployment: check that this is the right store, and that it is mounted. " +
-	"If its content is lost, 'sluice init -restore' writes it anew")
+	"If its content is lost, 'sluice init -restore' restores it")
 
 // checkNoGap returns an error if a trust document is missing before the store's last one. keys are those of all.
 func checkNoGap(ctx context.Context, h *profile.Home, s store.Store, set trust.Set, keys []string) error {
@@ -125,8 +125,8 @@ func checkNoGap(ctx context.Context, h *profile.Home, s store.Store, set trust.S
 	for n := 1; n < last; n++ {
 		if n > set.Number && !signedByTrustedKey(ctx, s, set, last) {
 			return outcome.Refuse(reason.BadSignature,
-				"%s of %s is not from anybody who counts: SOMEBODY ELSE WRITES TO YOUR "+
-					"STORE. Change who may write there, then remove it", contract.TrustKey(last), s)
+				"%s of %s is not signed by a trusted key: YOUR STORE MAY BE "+
+					"COMPROMISED. Change who may write there, then remove it", contract.TrustKey(last), s)
 		}
 		if !slices.Contains(keys, contract.TrustKey(n)) {
 			return outcome.Config("trust document %d is missing in %s, but %d is there: boxes can't get from one to "+

@@ -148,7 +148,7 @@ func AddKey(pub ed25519.PublicKey, families []contract.Ladder) func(*contract.Tr
 		for _, name := range families {
 			f := p.Families[name]
 			if slices.Contains(f.Keys, id) {
-				return outcome.Usage("key %s already counts for %s documents", id, name)
+				return outcome.Usage("key %s is already trusted for %s documents", id, name)
 			}
 			f.Keys = append(slices.Clone(f.Keys), id)
 			f.Threshold = max(f.Threshold, 1)

@@ -98,7 +98,7 @@ func Edit(setup contract.Setup, label contract.Label, lines []string) (contract.
 			}
 		}
 		if _, there := section[key]; value == "" && !there {
-			return nil, outcome.Guide("%q: there is no such line to take away. See 'sluice set'", line)
+			return nil, outcome.Guide("%q: there is no such line to remove. See 'sluice set'", line)
 		}
 		section[key] = value
 		if value == "" || value == all[key] {

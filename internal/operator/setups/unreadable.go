@@ -66,7 +66,7 @@ type UnreadableError struct{ Secrets []SecretLine }
 
 func (e *UnreadableError) Error() string {
 	var text strings.Builder
-	text.WriteString("your key can't read these secrets, so it can't encrypt them anew. Boxes keep them. Ask an " +
+	text.WriteString("your key can't read these secrets, so it can't re-encrypt them. Boxes keep them. Ask an " +
 		"operator with an older key to run this, or give each again, with a new value if a key was stolen:")
 	for _, line := range e.Secrets {
 		text.WriteString("\n    " + line.Command())

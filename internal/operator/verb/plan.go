@@ -149,7 +149,7 @@ func (p *Plan) checkGuard(proposals ...forecast.Proposal) error {
 		return nil
 	}
 	if !slices.ContainsFunc(proposals, func(p forecast.Proposal) bool { return p.Follow() > 0 }) {
-		return fmt.Errorf("there is nobody to wait for: %s. Nothing was promoted", proposals[0].WhyNobody())
+		return fmt.Errorf("there is no box to wait for: %s. Nothing was promoted", proposals[0].WhyNobody())
 	}
 	for _, proposal := range proposals {
 		if err := proposal.CanHalt(p.Rollout.Guard.HaltAfter); err != nil {

@@ -191,7 +191,7 @@ func warnOfDuplicates(s *repo.Snapshot, lines []string) {
 	for _, line := range lines {
 		key, value, _ := strings.Cut(line, "=")
 		if earlier, there := values[key]; there && earlier != value {
-			s.Notice(fmt.Sprintf("warning: %s is given more than once, and the last one counts", key))
+			s.Notice(fmt.Sprintf("warning: %s is given more than once, and the last one is used", key))
 		}
 		values[key] = value
 	}

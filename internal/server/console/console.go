@@ -215,7 +215,7 @@ func refused(err error) *refusal {
 	r := &refusal{http.StatusInternalServerError, consoleapi.Answer{Status: outcome.ExitFailed,
 		Text: "the console has failed: its log says why"}}
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		r.status, r.Text = http.StatusInsufficientStorage, "the disk of the console is full: whoever looks after it must "+
+		r.status, r.Text = http.StatusInsufficientStorage, "the disk of the console is full: its administrator must "+
 			"make room. Nothing was changed"
 	}
 	errors.As(err, &r)
