@@ -68,7 +68,10 @@ func TestAKeyForCanaryDecidesNothingElsewhere(t *testing.T) {
 	hour := time.Hour
 	o, server := withServer(t, open(t, nil), canary)
 	begun := time.Now()
-	at := func(after time.Duration) { o.Now = func() time.Time { return begun.Add(after) } }
+	at := func(after time.Duration) {
+		o.Now = func() time.Time { return begun.Add(after) }
+		healthyCanary(t, o)
+	}
 	forge(t, server, canary, ci, func(p *contract.Pointer) {
 		p.Payload.Current, p.Payload.History = release("2"), []contract.Release{release("1")}
 		p.Payload.Audit = []contract.Audit{{Action: contract.ActionPromote, To: "1",

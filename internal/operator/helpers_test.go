@@ -1,7 +1,11 @@
 package operator
 
 import (
+	"cmp"
 	"context"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +15,7 @@ import (
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/test/golden"
+	"sluice/test/signed"
 )
 
 // later returns a snapshot that has read nothing yet, under the same trust document.
@@ -45,6 +50,40 @@ func fromCanary(t *testing.T, o *repo.Snapshot, minAge *time.Duration) (contract
 		return "", plan.Skips[0], nil
 	}
 	return plan.Steps[0].To, verb.Skip{}, nil
+}
+
+// reportNow publishes a heartbeat at the operator's time, which a test may have moved.
+func reportNow(t *testing.T, o *repo.Snapshot, beat contract.Heartbeat) {
+	t.Helper()
+	now := o.Now()
+	beat.Schema = contract.One
+	beat.Deployment = o.Trust.Document.Deployment
+	beat.Platform = cmp.Or(beat.Platform, "linux-amd64")
+	beat.At = contract.At(now)
+	for key, data := range signed.Report(o.Home.Deployment.Enrolment, beat) {
+		put(t, o, key, data)
+		if err := os.Chtimes(filepath.Join(strings.TrimPrefix(o.Store.String(), "file://"), key), now, now); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// healthyCanary has an accepted box report that it runs what canary has of edge.
+func healthyCanary(t *testing.T, o *repo.Snapshot) {
+	t.Helper()
+	head, err := later(o).Head(t.Context(), canary)
+	if err != nil {
+		t.Fatal(err)
+	}
+	reportNow(t, o, contract.Heartbeat{Label: "canary-1", Speaks: contract.Spoken,
+		Components: statuses{"edge": {Channel: "canary", Running: string(head.Payload.Current.Version)}}})
+	fresh, err := verb.NewBoxes(t.Context(), later(o))
+	if err == nil && len(fresh) > 0 {
+		err = verb.Accept(t.Context(), later(o), fresh)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 // patient is a rollout whose timeout no test reaches.

@@ -415,6 +415,9 @@ func TestFrom(t *testing.T) {
 			}
 			c.before(t, o)
 			o.Now = func() time.Time { return time.Now().Add(c.later) }
+			if c.age != nil { // so that only its age and its history can hold it back
+				healthyCanary(t, o)
+			}
 			version, skip, err := fromCanary(t, o, c.age)
 			if skip.Cause != c.skip || (err != nil) != c.fails || (version == "") != (c.fails || c.skip != 0) {
 				t.Errorf("%s, %q, %v", version, skip.Text, err)
