@@ -119,7 +119,7 @@ func pick[T any](r *rand.Rand, from []T) (T, bool) {
 // optional are the members that a document may do without, or whose names are
 // data; said here once more, so that the types are not their own judge.
 var optional = strings.Fields(`
-	policy rollout witnesses pause changes ungrouped left group rolling down
+policy rollout waves bake witnesses pause changes ungrouped left group rolling down kind
 deltas data links urgent expires_at refreshed_at version_command version_text units gate needs reads enable inert
 restart quiesce inputs pass_within soak probes tcp http status exec good proved result journal trial
 front label floors only twin forgotten values default pattern unfit before reload with_data returns downloaded

@@ -15,6 +15,7 @@ import (
 // OwnRows returns the rows of the box that is about to publish a heartbeat.
 func OwnRows(beat contract.Heartbeat, pointers map[contract.Component]*contract.Pointer, now time.Time) []Row {
 	beat.At = contract.At(now)
+	beat.Speaks = contract.Spoken
 	states := PointerStates{}
 	for _, p := range pointers {
 		if p != nil {

@@ -113,12 +113,13 @@ func (f *follower) answer(p contract.Pointer) error {
 var operator = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 
 // promote promotes a version of component one, whose bundle is small.
-func promote(ctx context.Context, s store.Store, version string) (contract.Pointer, error) {
+func promote(ctx context.Context, s store.Store, version string, rollout *contract.Rollout) (contract.Pointer, error) {
 	bundle, now := []byte(version), contract.At(time.Now())
 	key := contract.BootstrapKey("one", contract.Version(version), "x")
 	p := signed.Pointer("one", "stable", now, contract.Release{Version: contract.Version(version), Source: "file",
 		ReleasedAt: now, Artifacts: map[contract.Platform]contract.Artifact{contract.Here(): {Key: key,
 			Size: int64(len(bundle)), SHA256: contract.Sum(bundle), TarSize: 1, ManifestSHA256: contract.Sum(nil)}}})
+	p.Payload.Rollout = rollout
 	for _, o := range []struct {
 		key  string
 		data []byte

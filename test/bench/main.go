@@ -86,6 +86,7 @@ var parts = []part{
 	{"restarts", restartsMethod, restarts},
 	{"deltas", deltasMethod, deltas},
 	{"noticed", noticedMethod, noticed},
+	{"waves", wavesMethod, rollouts},
 	{"door", doorMethod, door},
 	{"looks", looksMethod, looks},
 	{"idle", idleMethod, idle},
@@ -99,7 +100,7 @@ func main() {
 	flag.StringVar(&b.bin, "bin", "bin", "`folder` with the programs and the pipeline's bundle")
 	flag.IntVar(&b.rounds, "n", 5, "how often each is done")
 	flag.DurationVar(&b.idle, "idle", idleFor, "how long an idle box is watched")
-	flag.StringVar(&b.out, "o", "", "`folder` for benchmarks.md and its plots; what it has of today stays")
+	flag.StringVar(&b.out, "o", "", "`folder` for benchmarks.md and its plots; the parts that are not measured stay")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), "usage: bench [flags] [PART]...\n\nThe parts, by default all:")
 		for _, p := range parts {

@@ -32,7 +32,7 @@ func noticed(ctx context.Context, b bench, t *table) error {
 				if err := rest(ctx, config.DefaultPoll+rand.N(config.DefaultPoll)); err != nil { // it comes at any time
 					return err
 				}
-				p, err := promote(ctx, w.store, fmt.Sprintf("%d.%d", k, i))
+				p, err := promote(ctx, w.store, fmt.Sprintf("%d.%d", k, i), nil)
 				if err != nil {
 					return err
 				}
@@ -52,12 +52,13 @@ func noticed(ctx context.Context, b bench, t *table) error {
 type way struct {
 	name  string
 	store store.Store // of the operator
+	door  store.Store // as a second box reaches the store, if that is behind a door
 	box   *follower
 }
 
 // ways gives do a box for each way. They run at the same time.
 func (b bench) ways(ctx context.Context, do func([]way) error) (err error) {
-	g, err := newGate(ctx, 1)
+	g, err := newGate(ctx, 2)
 	if err != nil {
 		return err
 	}
@@ -84,9 +85,19 @@ func (b bench) ways(ctx context.Context, do func([]way) error) (err error) {
 	if err != nil {
 		return err
 	}
-	all := []way{{name: "a folder", store: folder}, {name: "S3", store: s3}, {name: "a door", store: g.store}}
+	if err := os.WriteFile(g.at(store.TokenFile), []byte(g.tokens[1]), 0o600); err != nil {
+		return err
+	}
+	if err := os.WriteFile(g.at(store.CAFile), cert, 0o600); err != nil {
+		return err
+	}
+	second, err := store.OpenAs("https://"+door.address, g.at)
+	if err != nil {
+		return err
+	}
+	all := []way{{name: "a folder", store: folder}, {name: "S3", store: s3}, {name: "a door", store: g.store, door: second}}
 	for i, url := range []string{folder.String(), s3.String(), "https://" + door.address} {
-		p, err := promote(ctx, all[i].store, "first")
+		p, err := promote(ctx, all[i].store, "first", nil)
 		if err != nil {
 			return err
 		}

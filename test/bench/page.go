@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,34 +15,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A page has the tables of all parts. They were measured on one machine, on one day.
+// A page has the tables of all parts. Each was measured in one run, and says when and on what.
 type page struct {
-	file, head string
-	parts      map[string]string
+	file  string
+	stamp string // of this run
+	parts map[string]string
 }
+
+const head = `# Benchmarks
+
+Sluice beside its peers. Each section was measured in one run, on the day and the machine that it names. Unless it says
+otherwise, a figure is a median, and so no upper bound. The [glossary](glossary.md) has the words.
+
+` + "`sudo make bench`" + ` measures all of it again, and writes this page.
+`
 
 // begins is what stands before the text of a part, where no reader sees it.
 const begins = "\n<!-- %s -->\n"
 
-// open reads the page in a folder. What is there from another day, machine or number of rounds does not count.
+// open reads the page in a folder.
 func open(folder string, rounds int) (*page, error) {
-	head, err := about(rounds)
+	stamp, err := about(rounds)
 	if err != nil {
 		return nil, err
 	}
-	p := &page{filepath.Join(folder, "benchmarks.md"), head, map[string]string{}}
-	there, _ := os.ReadFile(p.file)
-	rest, same := strings.CutPrefix(string(there), head)
-	for i := len(parts) - 1; same && i >= 0; i-- {
-		rest, p.parts[parts[i].name], _ = strings.Cut(rest, fmt.Sprintf(begins, parts[i].name))
+	p := &page{filepath.Join(folder, "benchmarks.md"), stamp, map[string]string{}}
+	there, _ := os.ReadFile(p.file) // it may be the first run
+	rest := string(there)
+	for _, part := range slices.Backward(parts) {
+		rest, p.parts[part.name], _ = strings.Cut(rest, fmt.Sprintf(begins, part.name))
 	}
 	return p, nil
 }
 
 // write puts the text of a part on the page.
 func (p *page) write(name, text string) error {
-	p.parts[name] = text
-	all := p.head
+	p.parts[name] = text + p.stamp
+	all := head
 	for _, part := range parts {
 		if text := p.parts[part.name]; text != "" {
 			all += fmt.Sprintf(begins, part.name) + text
@@ -50,7 +60,7 @@ func (p *page) write(name, text string) error {
 	return os.WriteFile(p.file, []byte(all), 0o644)
 }
 
-// about returns the beginning of the page: what its tables were measured on.
+// about returns the line below a table: what it was measured on.
 func about(rounds int) (string, error) {
 	cpu, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {
@@ -72,16 +82,8 @@ func about(rounds int) (string, error) {
 	if err := unix.Sysinfo(&memory); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf(`# Benchmarks
-
-Sluice beside its peers, on one machine and one day. Unless its section says otherwise, a figure is the median of %d
-runs, and so no upper bound. The [glossary](glossary.md) has the words.
-
-`+"`sudo make bench`"+` measures it again, and writes this page. This is what it wrote on %s:
-
-    %s, %s, %d cores, %d GiB of memory
-    %s, Linux %s, %s
-`, rounds, time.Now().Format("2 January 2006"), strings.TrimSpace(model), runtime.GOARCH, runtime.NumCPU(),
+	return fmt.Sprintf("\n%d rounds, on %s: %s, %s, %d cores, %d GiB.\n%s, Linux %s, %s.\n", rounds,
+		time.Now().Format("2 January 2006"), strings.TrimSpace(model), runtime.GOARCH, runtime.NumCPU(),
 		(memory.Totalram*uint64(memory.Unit)+1<<29)>>30, name, unix.ByteSliceToString(kernel.Release[:]),
 		runtime.Version()), nil
 }

@@ -50,6 +50,7 @@ type Fetcher struct {
 	began      time.Time // of Watch
 	components map[contract.Component]*component
 	heart      heart
+	uptime     func() time.Duration // nil: record.Uptime. A test has a clock of its own
 	witness    witness
 	rate       rate
 	stirred    chan struct{} // a component has told something new: the box may follow others now; of one

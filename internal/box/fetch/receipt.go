@@ -187,6 +187,9 @@ func (f *Fetcher) observeRows(t testimony, pointers []contract.Pointer, now time
 		w.rolling = t.claimed || slices.ContainsFunc(rows, status.Row.Restarts)
 	}
 	uptime := record.Uptime()
+	if f.uptime != nil {
+		uptime = f.uptime()
+	}
 	for _, p := range pointers {
 		o := waves.Observation{Standing: status.StandingOf(rows, p), Now: now, Uptime: uptime, Probed: uptime}
 		if o.Standing == contract.StandingBaking && !w.ledger.HasPassed(p) {

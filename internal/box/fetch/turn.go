@@ -50,7 +50,11 @@ func (c *component) awaitTurn(ctx context.Context, p contract.Pointer, offset ti
 		return offset, nil
 	}
 	if c.turn == nil || !c.turn.Record.Equal(p.Tuple()) {
-		c.turn = &turn{Turn: waves.NewTurn(p.Tuple(), record.Optional[contract.Turn](c.state, layout.Turn))}
+		recorded := record.Optional[contract.Turn](c.state, layout.Turn)
+		if recorded != nil && recorded.Pause != nil && recorded.Pause.At.After(now.Add(status.MaxSkew)) {
+			recorded.Pause = nil // whoever was this user for a moment may have written a pause that nobody could end
+		}
+		c.turn = &turn{Turn: waves.NewTurn(p.Tuple(), recorded)}
 	}
 	t := c.turn
 	t.situation = situation

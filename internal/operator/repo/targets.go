@@ -29,7 +29,7 @@ func (s *Snapshot) Targets(ctx context.Context) ([]contract.Target, error) {
 		}
 		if last.IsZero() {
 			if err := s.read(ctx, t)[0].err; outcome.IsRefused(err) {
-				s.Notice(fmt.Sprintf("passing over %s on %s, which never counted: %s. Find out who writes to %s", c, ch, err,
+				s.Notice(fmt.Sprintf("ignoring %s on %s, which was never trusted: %s. Find out who writes to %s", c, ch, err,
 					s.Store))
 				continue
 			}
