@@ -48,8 +48,8 @@ func newPromoteFlags(command string) *promoteFlags {
 	f.set.BoolVar(&f.rollout.Strand, "strand", false, strandHelp)
 	f.set.BoolVar(&f.rollout.Guard.Wait, "wait", false, "follow the boxes until all have finished; exit 1 if one failed")
 	f.set.BoolVar(&f.waitJSON, "wait-json", false, "as -wait, and print as JSON how it has ended")
-	f.set.DurationVar(&f.rollout.Guard.Timeout, "timeout", defaultWait, "how long -wait and -halt-after follow the boxes; unless it is given, "+
-		"they also wait for waves, and -halt-after for the spread")
+	f.set.DurationVar(&f.rollout.Guard.Timeout, "timeout", defaultWait, "how long -wait and -halt-after follow the "+
+		"boxes; unless it is given, they also wait for waves, and -halt-after for the spread")
 	return f
 }
 

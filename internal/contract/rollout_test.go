@@ -31,8 +31,9 @@ func sampleReceipt() Receipt {
 }
 
 func TestWaveSizes(t *testing.T) {
-	for text, want := range map[string]string{"1,10%,50%": "1,10%,50%", "1, 10%": "1,10%", "none": "none", "5%,20": "5%,20",
-		"": "", "0": "", "-1": "", "1,": "", "01": "", "1.5%": "", "101%": "", "50%,10%": "", "3,3": "", "100%,5": "",
+	for text, want := range map[string]string{"1,10%,50%": "1,10%,50%", "1, 10%": "1,10%", "none": "none",
+		"5%,20": "5%,20",
+		"":      "", "0": "", "-1": "", "1,": "", "01": "", "1.5%": "", "101%": "", "50%,10%": "", "3,3": "", "100%,5": "",
 		"1 10%": "", "1,2,3,4,5,6,7": ""} {
 		t.Run(fmt.Sprintf("%q", text), func(t *testing.T) {
 			sizes, err := ParseWaveSizes(text)

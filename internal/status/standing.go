@@ -25,8 +25,8 @@ func OwnRows(beat contract.Heartbeat, pointers map[contract.Component]*contract.
 	return Rows([]Heartbeat{{Box: beat.Label, Heartbeat: beat}}, states, now)
 }
 
-// StandingOf returns how far the box with these rows is with a promote now. One that is healthy on it is baking: for how
-// long is not known here.
+// StandingOf returns how far the box with these rows is with a promote now. One that is healthy on it is baking: for
+// how long is not known here.
 func StandingOf(rows []Row, p contract.Pointer) contract.Standing {
 	var changes Parts
 	if p.Component == layout.Box && len(rows) > 0 {

@@ -232,7 +232,10 @@ func (d doorway) WaitForReceipts(ctx context.Context, boxes []contract.Label, cu
 		return nil, "", err
 	}
 	told := strings.Fields(answer.Get(BoxesHeader))
-	changed = slices.DeleteFunc(slices.Clone(boxes), func(l contract.Label) bool { return !slices.Contains(told, string(l)) })
+	changed = slices.DeleteFunc(slices.Clone(boxes), func(l contract.Label) bool {
+		return !slices.Contains(told,
+			string(l))
+	})
 	return changed, answer.Get(CursorHeader), nil
 }
 

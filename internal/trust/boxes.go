@@ -78,9 +78,11 @@ func Receipt(data []byte, id contract.DeploymentID, label contract.Label, key ed
 	case err != nil:
 		return contract.Receipt{}, err
 	case r.Label != label:
-		return contract.Receipt{}, outcome.Refuse(reason.BadSignature, "it is the receipt of box %q, not of %q", r.Label, label)
+		return contract.Receipt{}, outcome.Refuse(reason.BadSignature, "it is the receipt of box %q, not of %q", r.Label,
+			label)
 	case r.Deployment != id:
-		return contract.Receipt{}, outcome.Refuse(reason.WrongDeployment, "it is of deployment %s, not of %s", r.Deployment, id)
+		return contract.Receipt{}, outcome.Refuse(reason.WrongDeployment, "it is of deployment %s, not of %s", r.Deployment,
+			id)
 	}
 	return r, nil
 }

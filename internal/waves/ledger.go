@@ -53,7 +53,8 @@ func (l *Ledger) Observe(p contract.Pointer, o Observation) (left time.Duration,
 	target := p.Target()
 	bake := l.Bakes[target]
 	if !bake.Of(p) {
-		bake = contract.Bake{ReceiptEntry: contract.ReceiptEntry{Version: p.Payload.Current.Version, PromotedAt: p.PromotedAt}}
+		bake = contract.Bake{ReceiptEntry: contract.ReceiptEntry{Version: p.Payload.Current.Version,
+			PromotedAt: p.PromotedAt}}
 		delete(l.stretches, target)
 	}
 	standing := o.Standing
@@ -90,8 +91,8 @@ func (l *Ledger) Observe(p contract.Pointer, o Observation) (left time.Duration,
 	return max(0, left), standing == contract.StandingBaking
 }
 
-// Keep notes which channels the box follows. Of one that it has left it goes on saying that it passed or failed, as long
-// as there is room: other boxes may still wait for that.
+// Keep notes which channels the box follows. Of one that it has left it goes on saying that it passed or failed, as
+// long as there is room: other boxes may still wait for that.
 func (l *Ledger) Keep(follows func(contract.Target) bool) {
 	var left []contract.Target
 	for target, bake := range l.Bakes {

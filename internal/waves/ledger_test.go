@@ -22,12 +22,14 @@ func TestBake(t *testing.T) {
 		looks []look
 		want  contract.Standing
 	}{
-		"not yet":                     {[]look{{baking, 10, 10}, {baking, 69, 69}}, baking},
-		"for long enough":             {[]look{{baking, 10, 10}, {baking, 70, 70}}, passed},
-		"only up to the last probe":   {[]look{{baking, 10, 10}, {baking, 500, 69}}, baking},
-		"no probe has passed":         {[]look{{baking, 10, 0}, {baking, 500, 0}}, baking},
-		"a break does not count":      {[]look{{baking, 0, 0}, {baking, 30, 30}, {waiting, 31, 31}, {baking, 90, 90}}, baking},
-		"over a reboot":               {[]look{{baking, 0, 0}, {baking, 30, 30}, {is: reboot}, {baking, 5, 5}, {baking, 35, 35}}, passed},
+		"not yet":                   {[]look{{baking, 10, 10}, {baking, 69, 69}}, baking},
+		"for long enough":           {[]look{{baking, 10, 10}, {baking, 70, 70}}, passed},
+		"only up to the last probe": {[]look{{baking, 10, 10}, {baking, 500, 69}}, baking},
+		"no probe has passed":       {[]look{{baking, 10, 0}, {baking, 500, 0}}, baking},
+		"a break does not count": {[]look{{baking, 0, 0}, {baking, 30, 30}, {waiting, 31, 31}, {baking, 90, 90}},
+			baking},
+		"over a reboot": {[]look{{baking, 0, 0}, {baking, 30, 30}, {is: reboot}, {baking, 5, 5},
+			{baking, 35, 35}}, passed},
 		"a reboot does not count":     {[]look{{baking, 0, 0}, {baking, 30, 30}, {is: reboot}, {baking, 90, 90}}, baking},
 		"a failure is final":          {[]look{{failed, 0, 0}, {is: reboot}, {baking, 1, 1}, {baking, 99, 99}}, failed},
 		"a full disk is not":          {[]look{{gaveUp, 0, 0}, {baking, 1, 1}, {baking, 99, 99}}, passed},
@@ -59,7 +61,8 @@ func TestNextPromoteBakesAgain(t *testing.T) {
 		ledger.Observe(p, Observation{Standing: contract.StandingBaking, Uptime: uptime, Probed: uptime, Now: promotedAt})
 	}
 	p.PromotedAt = contract.At(promotedAt.Add(time.Second))
-	ledger.Observe(p, Observation{Standing: contract.StandingBaking, Uptime: time.Hour, Probed: time.Hour, Now: promotedAt})
+	ledger.Observe(p, Observation{Standing: contract.StandingBaking, Uptime: time.Hour, Probed: time.Hour,
+		Now: promotedAt})
 	if ledger.HasPassed(p) {
 		t.Error("it has passed by the bake of the promote before")
 	}

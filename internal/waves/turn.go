@@ -231,8 +231,8 @@ func (t *Turn) read(s Situation, wave contract.Wave, labels []contract.Label, re
 }
 
 // Begin is called once Wait has nothing more, and the release is downloaded. It returns what still keeps the box from
-// asking root: its group, or a witness that has failed since. If there is nothing, the box must ask at once, and Release
-// its claim when the roll has ended.
+// asking root: its group, or a witness that has failed since. If there is nothing, the box must ask at once, and
+// Release its claim when the roll has ended.
 func (t *Turn) Begin(s Situation, receipts Receipts, now time.Time) reason.Reason {
 	if !t.last.due(now) {
 		return t.refusal

@@ -2,8 +2,8 @@
 // only when the witnesses of the waves before its own have signed that the promote is healthy on them.
 //
 // It does no I/O, and reads no clock. The operator's command plans waves (plan.go), a witness keeps its account
-// (ledger.go), and every box waits for its turn (turn.go, group.go). Root knows nothing of all this: a compromised fetch
-// can skip its own wait.
+// (ledger.go), and every box waits for its turn (turn.go, group.go). Root knows nothing of all this: a compromised
+// fetch can skip its own wait.
 package waves
 
 import (

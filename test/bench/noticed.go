@@ -95,7 +95,8 @@ func (b bench) ways(ctx context.Context, do func([]way) error) (err error) {
 	if err != nil {
 		return err
 	}
-	all := []way{{name: "a folder", store: folder}, {name: "S3", store: s3}, {name: "a door", store: g.store, door: second}}
+	all := []way{{name: "a folder", store: folder}, {name: "S3", store: s3},
+		{name: "a door", store: g.store, door: second}}
 	for i, url := range []string{folder.String(), s3.String(), "https://" + door.address} {
 		p, err := promote(ctx, all[i].store, "first", nil)
 		if err != nil {

@@ -25,9 +25,9 @@ import (
 )
 
 const wavesMethod = `
-For the first rows only fetch runs, and has waited for 10 to 15 s. The time ends when it has a bundle of a few bytes, and
-asks root. A box that polls asks again after a quarter of the time that it has waited, so S3's figure grows with the bake.
-Then one box takes promotes without waves from a stand-in for S3, which counts its requests for receipts.
+For the first rows only fetch runs, and has waited for 10 to 15 s. The time ends when it has a bundle of a few bytes,
+and asks root. A box that polls asks again after a quarter of the time that it has waited, so S3's figure grows with the
+bake. Then one box takes promotes without waves from a stand-in for S3, which counts its requests for receipts.
 
 **The dollars are computed**: from the requests of one simulated rollout with the default waves, by the rules that boxes
 follow, at $0.0004 for 1,000 reads and $0.005 for 1,000 writes. A tenth of its boxes are off, and a fifth slow. The

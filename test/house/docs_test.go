@@ -183,6 +183,8 @@ var exampleDecoders = map[string]func([]byte) error{
 	"downloads":  decodeRecord[contract.Downloads],
 	"contact":    decodeRecord[contract.Contact],
 	"probes":     decodeRecord[contract.ProbeReport],
+	"waves":      decodeJSON[contract.PointerPayload],
+	"receipt":    errorOf(contract.Spoken.DecodeReceipt),
 	"order":      decodeJSON[consoleapi.Order],
 	"refusal":    decodeJSON[consoleapi.Answer],
 }

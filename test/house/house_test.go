@@ -498,7 +498,8 @@ func TestMembersOfStatusAreTold(t *testing.T) {
 	for _, names := range regexp.MustCompile("(?m)^\\| (`.*?`) \\|").FindAllStringSubmatch(section, -1) {
 		told = append(told, strings.Split(strings.ReplaceAll(names[1], "`", ""), ", ")...)
 	}
-	for _, f := range reflect.VisibleFields(reflect.TypeFor[status.Row]()) {
+	for _, f := range slices.Concat(reflect.VisibleFields(reflect.TypeFor[status.Row]()),
+		reflect.VisibleFields(reflect.TypeFor[status.Rollout]())) {
 		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" && name != "-" {
 			there = append(there, name)
 		}

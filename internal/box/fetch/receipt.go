@@ -147,7 +147,8 @@ func (f *Fetcher) noteReceipt(err error, awaited bool, now time.Time) {
 	}
 }
 
-// observe enters in the ledger how the promotes are doing for which other boxes wait, and reports whether there are any.
+// observe enters in the ledger how the promotes are doing for which other boxes wait, and reports whether there are
+// any.
 func (f *Fetcher) observe(t testimony, now time.Time) (awaited bool) {
 	w := &f.witness
 	f.loadLedger()

@@ -39,7 +39,8 @@ const never = time.Duration(math.MaxInt64)
 
 // awaitTurn finds out whether the box may begin with a promote, and returns how long after its first sight of the
 // promote it downloads. offset is its part of the spread.
-func (c *component) awaitTurn(ctx context.Context, p contract.Pointer, offset time.Duration, now time.Time) (time.Duration,
+func (c *component) awaitTurn(ctx context.Context, p contract.Pointer, offset time.Duration,
+	now time.Time) (time.Duration,
 	error) {
 	situation, err := c.situation(p, now)
 	if err != nil {

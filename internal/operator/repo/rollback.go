@@ -127,8 +127,8 @@ func (r Rollback) Leaves(p contract.PointerPayload, i int) []contract.Version {
 	return once[:min(len(once), contract.MaxHistory+1)]
 }
 
-// DropsPolicy reports whether a rollback of a pointer ends its policy for waves. An earlier Sluice may be unable to read
-// one, and could then never be updated again.
+// DropsPolicy reports whether a rollback of a pointer ends its policy for waves. An earlier Sluice may be unable to
+// read one, and could then never be updated again.
 func DropsPolicy(p contract.Pointer) bool {
 	return p.Component == layout.Pipeline && p.Payload.Policy != nil && !p.Deployment.HasWaves()
 }

@@ -15,7 +15,8 @@ import (
 	"sluice/internal/waves"
 )
 
-// Rollout reads the receipts of a promote's witnesses, as boxes do, and judges its rollout. rows are those of all boxes.
+// Rollout reads the receipts of a promote's witnesses, as boxes do, and judges its rollout. rows are those of all
+// boxes.
 func (s *Snapshot) Rollout(ctx context.Context, p contract.Pointer, rows []status.Row) (status.Rollout, error) {
 	var labels []contract.Label
 	var keys [][]byte

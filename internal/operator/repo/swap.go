@@ -32,7 +32,7 @@ type change struct {
 	manifest contract.Step // the newest version of a manifest among the bundles that it brings
 	strand   bool          // it is written even if boxes of the channel can't read it
 	at       time.Time     // its time; zero: now
-	decided  bool          // it is no promote, but an operator has chosen to put their signature under that of this pointer
+	decided  bool          // it is no promote, but an operator has chosen to sign this one
 	// edit returns the action for the audit, or "" if it is no promote: then the promote time stays.
 	edit func(s *Snapshot, p *contract.Pointer, now time.Time) (action string, err error)
 }

@@ -70,8 +70,9 @@ func compareTrust(ctx context.Context, h *profile.Home, s store.Store, set trust
 			return errors.Join(err, &outcome.ConfigError{Err: fmt.Errorf("%s %w", s, ErrNoDeployment)})
 		}
 		return refuse(reason.Replay,
-			"%s does not have trust document %d, which is trusted here: YOUR STORE MAY BE COMPROMISED, or somebody has put an old "+
-				"copy of it back. Nothing was signed. Find out who may write to the store. %s", s, set.Number, howToRestore)
+			"%s does not have trust document %d, which is trusted here: YOUR STORE MAY BE COMPROMISED, or somebody has "+
+				"put an old copy of it back. Nothing was signed. Find out who may write to the store. %s", s, set.Number,
+			howToRestore)
 	}
 	if err != nil {
 		return err

@@ -110,8 +110,8 @@ func (p *Publication) checkNoBoxAhead(ctx context.Context) error {
 		if r.State == status.Ahead && !r.New {
 			return outcome.Refuse(reason.Replay,
 				"box %s has seen a newer promote of %s on %s than %s shows: somebody has put an old "+
-					"pointer back. Put the newest back, or promote again, before you publish. If the box is compromised, run 'sluice forget "+
-					"%[1]s'",
+					"pointer back. Put the newest back, or promote again, before you publish. If the box is compromised, "+
+					"run 'sluice forget %[1]s'",
 				r.Label, r.Component, r.Channel, p.Store)
 		}
 	}
@@ -136,8 +136,8 @@ func (p *Publication) signBoxes(ctx context.Context) error {
 	p.boxes = trust.Sign(contract.BoxesLadder, list.Encode(), p.Keys...).Encode()
 	p.etag = list.ETag
 	if _, err := p.Set.Boxes(p.boxes); err != nil {
-		return outcome.Config("the list of accepted boxes would no longer be valid: %w. Use -key to give the keys that sign it "+
-			"again", err)
+		return outcome.Config("the list of accepted boxes would no longer be valid: %w. Use -key to give the keys that "+
+			"sign it again", err)
 	}
 	return nil
 }

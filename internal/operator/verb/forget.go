@@ -142,8 +142,8 @@ func denyShared(ctx context.Context, s *repo.Snapshot, label contract.Label) err
 		err = token.Deny(ctx, bucket, label, strings.Trim(fleet, "/"), s.Now())
 	}
 	if errors.Is(err, store.ErrDenied) {
-		s.Notice(fmt.Sprintf("The token of %s may still work at a door: its administrator must run 'sluice token %[1]s -deny "+
-			"-fleet %s -store %s'", label, strings.Trim(fleet, "/"), above))
+		s.Notice(fmt.Sprintf("The token of %s may still work at a door: its administrator must run "+
+			"'sluice token %[1]s -deny -fleet %s -store %s'", label, strings.Trim(fleet, "/"), above))
 		return nil
 	}
 	return err

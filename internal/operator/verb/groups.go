@@ -14,8 +14,8 @@ import (
 	"sluice/internal/status"
 )
 
-// setupRollout adds to the rollout of a setup what boxes must know before they install it: what it restarts, and who has
-// left a group. Without waves or groups there is none. only is the one box on which it does something; "": any.
+// setupRollout adds to the rollout of a setup what boxes must know before they install it: what it restarts, and who
+// has left a group. Without waves or groups there is none. only is the one box on which it does something; "": any.
 func setupRollout(rollout *contract.Rollout, head repo.Head, was, is contract.Setup, parts status.Parts,
 	only contract.Label) *contract.Rollout {
 	if rollout == nil && len(was.Members())+len(is.Members()) == 0 {
@@ -31,7 +31,8 @@ func setupRollout(rollout *contract.Rollout, head repo.Head, was, is contract.Se
 }
 
 // rolloutBack returns the rollout of a rollback to a release: only that of a setup with groups has one.
-func rolloutBack(ctx context.Context, s *repo.Snapshot, head repo.Head, to contract.Version) (*contract.Rollout, error) {
+func rolloutBack(ctx context.Context, s *repo.Snapshot, head repo.Head, to contract.Version) (*contract.Rollout,
+	error) {
 	at := slices.IndexFunc(head.Payload.History, func(r contract.Release) bool { return r.Version == to })
 	if head.Component != layout.Box || at < 0 {
 		return nil, nil
@@ -44,8 +45,8 @@ func rolloutBack(ctx context.Context, s *repo.Snapshot, head repo.Head, to contr
 	return setupRollout(nil, head, was, is, status.Rolls(was, is), ""), err
 }
 
-// unfinishedParts returns what the setup of a head changes, if boxes still wait for it. They get that with the next setup,
-// which therefore must not reach them at once.
+// unfinishedParts returns what the setup of a head changes, if boxes still wait for it. They get that with the next
+// setup, which therefore must not reach them at once.
 func unfinishedParts(ctx context.Context, s *repo.Snapshot, head repo.Head) status.Parts {
 	changes := head.Rollout().Changes
 	if head.Payload.Rollout == nil {
@@ -93,13 +94,14 @@ func (p *Plan) checkGroups(ctx context.Context, kind contract.Channel, was, is c
 		r := &p.rows[i]
 		label := contract.Label(r.Label)
 		joins := is.GroupOf(label) != "" && was.GroupOf(label) == ""
-		if r.Follows(contract.Target{Component: layout.Box, Channel: kind}) && joins && !r.New && !forecast.WritesReceipts(r) {
+		if r.Follows(contract.Target{Component: layout.Box, Channel: kind}) && joins && !r.New &&
+			!forecast.WritesReceipts(r) {
 			unable = append(unable, r.Label)
 		}
 	}
 	if len(unable) > 0 {
-		return outcome.Config("%s can't write receipts, so its group would wait for ever: the door is too old, or the store's "+
-			"policy has no line for %s. See 'Waves' in the guide", status.Some(unable), contract.ReceiptsPrefix)
+		return outcome.Config("%s can't write receipts, so its group would wait for ever: the door is too old, or the "+
+			"store's policy has no line for %s. See 'Waves' in the guide", status.Some(unable), contract.ReceiptsPrefix)
 	}
 	return nil
 }

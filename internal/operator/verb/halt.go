@@ -14,8 +14,8 @@ import (
 // This file is the guard of -halt-after. Waves stop a bad promote without it; only it can sign the rollback.
 
 // limitHalt decides whether a promote that was there before this command may be rolled back by it. A command that was
-// interrupted and runs again must guard its rollout. But a timer repeats one for ever, and a compromised box says that it
-// has failed whatever was promoted: it must not send back a channel whose rollout has long ended.
+// interrupted and runs again must guard its rollout. But a timer repeats one for ever, and a compromised box says that
+// it has failed whatever was promoted: it must not send back a channel whose rollout has long ended.
 func (p *Plan) limitHalt(f *Followed) {
 	earlier := f.Head
 	if i := slices.IndexFunc(p.Steps, func(s Step) bool { return s.Target == f.Target() }); i >= 0 {

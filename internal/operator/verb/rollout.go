@@ -59,8 +59,8 @@ func (r Rollout) check() error {
 }
 
 // changesNothing is the one rule for a request that names no release of its own: it leaves a channel alone that has the
-// same content, unless it asks for a time, for urgency that it lacks, for other waves, or for an expiry that is due. So a
-// timer can repeat it.
+// same content, unless it asks for a time, for urgency that it lacks, for other waves, or for an expiry that is due. So
+// a timer can repeat it.
 func (r Rollout) changesNothing(head repo.Head, sameContent bool, now time.Time) bool {
 	hurries := r.Urgent && !head.Payload.Urgent
 	return sameContent && !hurries && r.At.IsZero() && !r.renews(head, now) && !r.changesPolicy(head)

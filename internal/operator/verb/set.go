@@ -237,7 +237,8 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 		only = ""
 		exposed = anyBox
 	}
-	step, err := p.propose(ctx, before.Head, rows, exposed, forecast.Request{Upload: upload, Setup: after, Brief: set.Brief})
+	step, err := p.propose(ctx, before.Head, rows, exposed,
+		forecast.Request{Upload: upload, Setup: after, Brief: set.Brief})
 	if err != nil {
 		return err
 	}

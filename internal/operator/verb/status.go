@@ -173,7 +173,8 @@ func suggestWaves(s *repo.Snapshot, rows []status.Row) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("A bad release of %s would reach all boxes of channel %s. To let it stop by itself, add "+
-		"-waves %s to its next promote: later ones inherit that", found.Component, found.Channel, waves.DefaultPolicy().Waves)}
+		"-waves %s to its next promote: later ones inherit that", found.Component, found.Channel,
+		waves.DefaultPolicy().Waves)}
 }
 
 // Unfollowed returns what is promoted where no box follows it.

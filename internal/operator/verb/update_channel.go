@@ -100,7 +100,8 @@ func skipUnlessProven(ctx context.Context, p *Plan, source, head repo.Head, minA
 	}
 	switch due := first.Add(minAge); {
 	case len(p.source.Failed) > 0:
-		p.skip(head, FailedThere, "%s: it is not promoted to %s.", failedOn(source.Component, version, *p.source), head.Channel)
+		p.skip(head, FailedThere, "%s: it is not promoted to %s.", failedOn(source.Component, version, *p.source),
+			head.Channel)
 	case source.Rollout().Paused():
 		p.skip(head, FailedThere, "%s is paused: it is not promoted to %s.", status.ReleaseName(source.Pointer), head.Channel)
 	case due.After(s.Now()):

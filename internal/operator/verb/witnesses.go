@@ -16,7 +16,8 @@ import (
 // This file has what verbs do to the witnesses of a rollout that is under way.
 
 // replaceWitnesses returns the waves of a promote with other boxes in the place of some witnesses.
-func replaceWitnesses(ctx context.Context, s *repo.Snapshot, head repo.Head, rollout status.Rollout, gone []contract.Label,
+func replaceWitnesses(ctx context.Context, s *repo.Snapshot, head repo.Head, rollout status.Rollout,
+	gone []contract.Label,
 	rows []status.Row) ([]contract.Wave, error) {
 	var followers []*status.Row
 	for i := range rows {
@@ -31,8 +32,8 @@ func replaceWitnesses(ctx context.Context, s *repo.Snapshot, head repo.Head, rol
 	return waves.Replace(head.Rollout().Waves, gone, rollout.Evidence, candidates), err
 }
 
-// finished reports whether a rollout can be signed as complete: all its waves have passed, and no box is about to try it.
-// From then on boxes need no receipts, and a failure stops nothing.
+// finished reports whether a rollout can be signed as complete: all its waves have passed, and no box is about to try
+// it. From then on boxes need no receipts, and a failure stops nothing.
 func finished(p contract.Pointer, rollout status.Rollout, rows []status.Row) bool {
 	if len(p.Rollout().Waves) == 0 || rollout.State != status.RolloutOpen {
 		return false
@@ -108,7 +109,8 @@ func dismissWitness(ctx context.Context, s *repo.Snapshot, label contract.Label)
 	return dismissed, nil
 }
 
-func withoutWitness(ctx context.Context, s *repo.Snapshot, head repo.Head, label contract.Label) (repo.Revision, error) {
+func withoutWitness(ctx context.Context, s *repo.Snapshot, head repo.Head, label contract.Label) (repo.Revision,
+	error) {
 	rows, err := s.Rows(ctx)
 	if err != nil {
 		return repo.Revision{}, err

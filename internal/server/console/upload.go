@@ -127,8 +127,8 @@ func (c *Console) reserve(who visitor, id string, size int64) (*os.File, error) 
 	return f, nil
 }
 
-// holds returns the files that somebody has uploaded, and the folders of their commands. It returns an error if too many
-// files wait.
+// holds returns the files that somebody has uploaded, and the folders of their commands. It returns an error if too
+// many files wait.
 func (c *Console) holds(who visitor) (theirs []string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -92,7 +92,8 @@ func parse(r *http.Request) (ask, error) {
 	if asked {
 		m := waitForm.FindStringSubmatch(query)
 		if m == nil || a.kind != bell && a.kind != news || r.Method != http.MethodGet {
-			return a, refuse(http.StatusBadRequest, "only control/serial and status/receipts/news take a query: wait=1s to wait=60s")
+			return a, refuse(http.StatusBadRequest, "only control/serial and status/receipts/news take a query: wait=1s to "+
+				"wait=60s")
 		}
 		s, _ := strconv.Atoi(m[1])
 		wait := time.Duration(s) * time.Second
@@ -120,7 +121,8 @@ func (a *ask) readNews(header http.Header) (err error) {
 	for name := range strings.FieldsSeq(header.Get(store.BoxesHeader)) {
 		label, err := contract.Parse[contract.Label](name)
 		if err != nil || len(a.boxes) == contract.MaxGroup {
-			return refuse(http.StatusBadRequest, fmt.Sprintf("%s must name up to %d boxes", store.BoxesHeader, contract.MaxGroup))
+			return refuse(http.StatusBadRequest, fmt.Sprintf("%s must name up to %d boxes", store.BoxesHeader,
+				contract.MaxGroup))
 		}
 		a.boxes = append(a.boxes, label)
 	}
