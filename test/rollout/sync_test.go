@@ -1,0 +1,48 @@
+package rollout
+
+import (
+	"time"
+
+	"sluice/internal/contract"
+	"sluice/internal/outcome"
+	"sluice/internal/reason"
+)
+
+// `sluice sync` overrules the window of its box, and not the waves.
+func syncByOwner(s *scene, witness, owned contract.Label) {
+	s.install()
+	day := time.Now().AddDate(0, 0, 3).Format("Mon")
+	s.shell(owned, "echo 'SLUICE_WINDOW="+day+" 02:00 1h' >>/etc/sluice/box.conf")
+
+	p := s.promote(with(s.pack("v2"), "-waves", "none", "-spread", "1s")...)
+	s.wait(p, reason.Window, owned)
+	s.sync(owned, outcome.ExitDone)
+	s.serve("v2 hello", owned)
+	s.arrives(p, everyBox...)
+
+	p = s.promoteWith(with(s.pack("v3", cued), inWaves("1", shortBake)...), witness)
+	s.wait(p, reason.Window, owned)
+	s.wait(p, reason.Wave, allBut(witness, owned)...)
+	for _, label := range []contract.Label{owned, allBut(witness, owned)[0]} {
+		s.sync(label, outcome.ExitDeferred)
+		s.untouched(p, label)
+		s.serve("v2 hello", label)
+	}
+
+	// Once its wave is open, only the window is left to overrule.
+	s.cue("v3")
+	s.arrives(p, allBut(owned)...)
+	s.wait(p, reason.Window, owned)
+	s.sync(owned, outcome.ExitDone)
+	s.serve("v3 hello", owned)
+	s.shell(owned, "sed -i /^SLUICE_WINDOW=/d /etc/sluice/box.conf")
+}
+
+// sync runs `sluice sync` on a box, and checks its exit status.
+func (s *scene) sync(label contract.Label, want int) {
+	s.Helper()
+	c := s.machines[label].Command(s.Context(), "/srv/sluice", "sync")
+	if said, err := c.CombinedOutput(); c.ProcessState.ExitCode() != want {
+		s.Fatalf("sync on %s: %v, want exit status %d: %s", label, err, want, said)
+	}
+}
