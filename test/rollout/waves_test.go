@@ -107,9 +107,12 @@ func cutOffUnnoticed(s *scene, witness contract.Label) {
 	s.wait(p, reason.Wave, allBut(witness)...)
 	s.rolloutIs(p, status.RolloutRunning, 1)
 
-	// So the receipt was all that the others lacked.
+	// In this order: with its way back, the witness would vouch for the release.
+	back := s.promote("rollback", string(s.component))
+	s.arrives(back, allBut(witness)...)
+	s.serve("v1 hello", allBut(witness)...)
 	s.shell(witness, connect)
-	s.arrives(p, everyBox...)
+	s.arrives(back, witness)
 }
 
 // Values that the witness refuses reach no other box. Those that replace them reach all.
