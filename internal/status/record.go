@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"sluice/internal/contract"
+	"sluice/internal/waves"
 )
 
 // A Record is what has come of a release on the accepted boxes of one channel.
@@ -14,12 +15,17 @@ type Record struct {
 	Others  int              `json:"others"`
 }
 
-// RecordOf returns what has come of the current release of a pointer. rows are those of all boxes.
-func RecordOf(p contract.Pointer, rows []Row) Record {
+// RecordOf returns what has come of the current release of a pointer. rows are those of all boxes. A witness
+// that has signed a failure has failed, whatever its heartbeat says now.
+func RecordOf(p contract.Pointer, rows []Row, evidence waves.Evidence) Record {
 	record := Record{Channel: p.Channel, Healthy: []contract.Label{}, Failed: []contract.Label{}}
 	version := p.Payload.Current.Version
+	for _, wave := range p.Rollout().Waves {
+		record.Failed = append(record.Failed, evidence.With(wave, contract.StandingFailed)...)
+	}
 	for r, verdict := range Verdicts(rows, p, nil) {
-		if r.New { // whoever has the deployment file can make one up
+		// Whoever has the deployment file can make a new box up.
+		if r.New || evidence[contract.Label(r.Label)].Standing == contract.StandingFailed {
 			continue
 		}
 		// A silent box, or one that is about to try again, has no verdict on it now.

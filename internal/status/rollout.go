@@ -206,7 +206,10 @@ func (r Rollout) Describe(now time.Time) string {
 	case r.State == RolloutStalled && len(r.Mute) == 0:
 		return fmt.Sprintf("stalled in %s, which has too few witnesses left", wave)
 	case r.State == RolloutStalled:
-		return fmt.Sprintf("stalled in %s, which began%s. No evidence can come from %s%s", wave, since, Some(r.Mute), why)
+		if since != "" {
+			wave += ", which began" + since
+		}
+		return fmt.Sprintf("stalled in %s. No evidence can come from %s%s", wave, Some(r.Mute), why)
 	case r.State == RolloutOpen:
 		return fmt.Sprintf("%s, the last, began%s", wave, since)
 	}

@@ -46,11 +46,12 @@ type Request struct {
 	Boxes      int         // on which the promote changes something
 	Candidates []Candidate // among them, the best first
 	StopAfter  int         // failures in one wave; 0: one
+	Least      int         // boxes that a wave has
 	Spread     time.Duration
 }
 
-// Plan returns the waves, and how many boxes each is meant to have. A size that adds no box to the one before, or
-// leaves none for later, makes no wave. Without any, or without a candidate, it returns nothing.
+// Plan returns the waves, and how many boxes each is meant to have. A size that adds too few boxes to the one before,
+// or leaves none for later, makes no wave. Without any, or without a candidate, it returns nothing.
 func (r Request) Plan() (all []contract.Wave, sizes []int) {
 	candidates := slices.DeleteFunc(slices.Clone(r.Candidates), isReserve)
 	if len(candidates) == 0 {
@@ -60,7 +61,7 @@ func (r Request) Plan() (all []contract.Wave, sizes []int) {
 	reached := 0
 	for _, size := range r.Sizes {
 		boxes := size.Of(r.Boxes) - reached
-		if boxes <= 0 || reached+boxes >= r.Boxes || len(candidates) == 0 {
+		if boxes < max(1, r.Least) || reached+boxes >= r.Boxes || len(candidates) == 0 {
 			continue
 		}
 		wave := contract.Wave{Witnesses: map[contract.Label][]byte{}}

@@ -121,26 +121,20 @@ func (t *Turn) beforeSpread(s Situation, place Place, receipts Receipts, now tim
 		t.wave = backoff{} // the waves count from the opening
 		return s.Closed
 	}
-	if number, waits := t.awaited(rollout, place); waits {
-		if err := t.poll(s, rollout.Waves[number], receipts, now); err != nil {
-			return unreadable(err)
-		}
+	if err := t.poll(s, place, receipts, now); err != nil {
+		return unreadable(err)
 	}
 	return t.forWaves(rollout, place)
 }
 
-// awaited returns the last wave before a box's own that is not known to have passed. Those further back will have, once
-// it has, and are read once.
+// awaited returns the first wave before a box's own that is not known to have passed.
 func (t *Turn) awaited(rollout contract.Rollout, place Place) (number int, waits bool) {
-	if _, stopped := t.evidence.StoppedBy(rollout.Waves); stopped {
+	if place.Wave == 0 {
 		return 0, false
 	}
-	for number := place.Wave - 1; number >= 0; number-- {
-		if !t.evidence.Passed(rollout.Waves[number]) {
-			return number, true
-		}
-	}
-	return 0, false
+	_, stopped := t.evidence.StoppedBy(rollout.Waves)
+	number = t.evidence.Open(rollout.Waves)
+	return number, number < place.Wave && !stopped
 }
 
 // forWaves says what the evidence so far keeps a box waiting for.
@@ -166,46 +160,47 @@ const maxNamed = 3
 // bucket charges for each request.
 const maxMisses = 3
 
-// poll reads the receipts of a wave that are known to be new, or else some in turn if that is due. Once one has passed
-// or failed, it reads all, and those of the waves before.
-func (t *Turn) poll(s Situation, wave contract.Wave, receipts Receipts, now time.Time) error {
+// poll asks for the waves that a box waits for, if receipts are known to be new or if that is due.
+func (t *Turn) poll(s Situation, place Place, receipts Receipts, now time.Time) (err error) {
 	changed := t.changed
-	if !t.wave.due(now) && len(changed) == 0 {
+	if !t.wave.due(now) && len(changed) == 0 && t.wave.err == nil {
+		return nil
+	}
+	rollout := s.Pointer.Rollout()
+	number, waits := t.awaited(rollout, place)
+	switch {
+	case !waits:
+		return nil
+	case !t.wave.due(now) && len(changed) == 0:
 		return t.wave.err
 	}
 	t.changed = nil
-	open := slices.DeleteFunc(Witnesses(wave), t.settled)
-	round := slices.DeleteFunc(slices.Clone(open), func(label contract.Label) bool {
-		return !slices.Contains(changed, label)
-	})
-	if len(changed) == 0 {
-		for range min(maxMisses, len(open)) {
-			t.cursor++
-			round = append(round, open[t.cursor%len(open)])
-		}
-	}
-	err := t.read(s, wave, round, receipts)
-	if err == nil && len(changed) == 0 && slices.ContainsFunc(round, t.settled) {
-		rest := slices.DeleteFunc(open, func(label contract.Label) bool { return slices.Contains(round, label) })
-		err = t.read(s, wave, rest, receipts)
-	}
-	if err == nil && t.evidence.Passed(wave) {
-		err = t.readEarlier(s, receipts)
+	for asked := -1; waits && number > asked && err == nil; number, waits = t.awaited(rollout, place) {
+		err = t.askWave(s, rollout.Waves[number], changed, receipts)
+		asked = number
+		changed = nil
 	}
 	t.wave.tried(now, err, s.Poll, maxWavePause)
 	return err
 }
 
-// readEarlier reads as much of the waves before the box's own as shows that they have passed.
-func (t *Turn) readEarlier(s Situation, receipts Receipts) error {
-	for _, wave := range s.Pointer.Rollout().Waves[:PlaceOf(s.Pointer, s.Label).Wave] {
-		for _, label := range slices.DeleteFunc(Witnesses(wave), t.settled) {
-			if t.evidence.Passed(wave) {
-				break
-			}
-			if err := t.read(s, wave, []contract.Label{label}, receipts); err != nil {
-				return err
-			}
+// askWave reads the receipts of a wave that have changed, or else some in turn. Each one that has passed or failed is
+// worth another request.
+func (t *Turn) askWave(s Situation, wave contract.Wave, changed []contract.Label, receipts Receipts) error {
+	open := slices.DeleteFunc(Witnesses(wave), t.settled)
+	if len(changed) > 0 {
+		open = slices.DeleteFunc(open, func(label contract.Label) bool { return !slices.Contains(changed, label) })
+		return t.read(s, wave, open, receipts)
+	}
+	budget := maxMisses
+	for asked := 0; asked < len(open) && budget > 0 && !t.evidence.Passed(wave); asked++ {
+		t.cursor++
+		label := open[t.cursor%len(open)]
+		if err := t.read(s, wave, []contract.Label{label}, receipts); err != nil {
+			return err
+		}
+		if budget--; t.settled(label) {
+			budget += 2
 		}
 	}
 	return nil

@@ -118,7 +118,15 @@ func (b bench) outsideARollout(ctx context.Context, t *table) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	box, err := follow(ctx, b, filepath.Join(dir, "box"), s3.String(), "", nil)
+	g := &gate{dir: dir}
+	if err := g.certify(); err != nil {
+		return err
+	}
+	cert, err := os.ReadFile(g.at("crt"))
+	if err != nil {
+		return err
+	}
+	box, err := follow(ctx, b, filepath.Join(dir, "box"), s3.String(), "unused", cert)
 	if err != nil {
 		return err
 	}

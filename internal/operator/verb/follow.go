@@ -70,7 +70,7 @@ func (r Result) Follow(ctx context.Context, observe Observer) []*Followed {
 	for _, head := range slices.Concat(r.Promoted, p.resumes) {
 		f := &Followed{Head: head, Parts: p.parts, HaltAfter: guard.HaltAfter, MayHalt: guard.HaltAfter > 0}
 		if f.MayHalt {
-			p.limitHalt(f)
+			p.limitHalt(ctx, f)
 		}
 		all = append(all, f)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -16,20 +17,19 @@ import (
 // limitHalt decides whether a promote that was there before this command may be rolled back by it. A command that was
 // interrupted and runs again must guard its rollout. But a timer repeats one for ever, and a compromised box says that
 // it has failed whatever was promoted: it must not send back a channel whose rollout has long ended.
-func (p *Plan) limitHalt(f *Followed) {
+func (p *Plan) limitHalt(ctx context.Context, f *Followed) {
 	earlier := f.Head
 	if i := slices.IndexFunc(p.Steps, func(s Step) bool { return s.Target == f.Target() }); i >= 0 {
 		earlier = p.Steps[i].head
 		f.repeats = p.repeats || earlier.Payload.Current.Version == f.Payload.Current.Version
 	} else {
-		f.repeats = slices.ContainsFunc(p.Skips, func(s Skip) bool { return s.Head.Target() == f.Target() })
+		f.repeats = p.guardsLately || slices.ContainsFunc(p.Skips, func(s Skip) bool { return s.Head.Target() == f.Target() })
 	}
 	if !f.repeats {
 		return
 	}
 	arrival := slices.IndexFunc(f.Payload.Audit, func(a contract.Audit) bool { return a.From != a.To })
-	lasts := status.HasRollout(earlier.Pointer) ||
-		p.snapshot.Now().Before(status.LastTurn(&earlier.Pointer).Add(status.LateAfter))
+	lasts := rolloutLasts(ctx, p.snapshot, earlier.Pointer)
 	if f.Component == layout.Box { // the last setup may be about something else, and a new one has nothing to take back
 		changed := status.PartsFrom(earlier.Rollout().Changes)
 		lasts = lasts && len(p.Steps) == 0 && len(changed) > 0 && len(withParts(changed, f.Parts)) == len(changed)
@@ -37,6 +37,23 @@ func (p *Plan) limitHalt(f *Followed) {
 	if !lasts || arrival < 0 || f.Payload.Audit[arrival].Action != contract.ActionPromote {
 		f.disarm(p.snapshot.Repo)
 	}
+}
+
+// rolloutLasts reports whether boxes may yet begin with a promote in their turn, or have only just done so. Nobody may
+// have signed a rollout as complete that has ended long ago.
+func rolloutLasts(ctx context.Context, s *repo.Snapshot, p contract.Pointer) bool {
+	lastTurn := status.LastTurn(&p)
+	if p.Payload.Rollout != nil {
+		rollout, err := s.Rollout(ctx, p, nil)
+		if err != nil {
+			return false
+		}
+		if rollout.State != status.RolloutOpen {
+			return true
+		}
+		lastTurn = rollout.Since.Add(time.Duration(p.Payload.Spread))
+	}
+	return s.Now().Before(lastTurn.Add(status.LateAfter))
 }
 
 func (f *Followed) disarm(r *repo.Repo) {

@@ -26,15 +26,17 @@ type Plan struct {
 	// Unreadable are the secrets of a new setup that stay encrypted as they were, and are yet to be given again.
 	Unreadable []setups.SecretLine
 
-	snapshot *repo.Snapshot
-	rows     []status.Row   // of all boxes, as far as they could be read
-	rowsErr  error          // why not
-	parts    status.Parts   // the components that a new setup changes
-	source   *status.Record // what has come of a release on the channel that it is taken from
-	repeats  bool           // it asks for what was promoted before
-	resumes  []repo.Head    // earlier promotes that are to be followed, too
-	scratch  string         // a folder that Close removes
-	finish   func() error   // is called once all steps are written; may be nil
+	snapshot     *repo.Snapshot
+	rows         []status.Row   // of all boxes, as far as they could be read
+	rowsErr      error          // why not
+	parts        status.Parts   // the components that a new setup changes
+	source       *status.Record // what has come of a release on the channel that it is taken from
+	carries      bool           // a new setup also brings boxes what the last one has changed
+	guardsLately bool           // an earlier promote is guarded only while its rollout lasts
+	repeats      bool           // it asks for what was promoted before
+	resumes      []repo.Head    // earlier promotes that are to be followed, too
+	scratch      string         // a folder that Close removes
+	finish       func() error   // is called once all steps are written; may be nil
 }
 
 // A Step is the change of one pointer, with what it does to the boxes.

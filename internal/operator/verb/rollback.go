@@ -121,6 +121,10 @@ func resumeGuard(ctx context.Context, p *Plan, head repo.Head) error {
 		return outcome.Usage("the last change of %s on %s was no promote: there is nothing to halt", head.Component,
 			head.Channel)
 	}
+	if err := s.Signs(head.Target()); err != nil {
+		return err
+	}
+	p.guardsLately = s.Scope.NoSetups // a build server may not choose to go back
 	rows, err := s.Rows(ctx)
 	if err != nil {
 		return err

@@ -233,6 +233,7 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 	unfinished := unfinishedParts(ctx, s, before.Head)
 	if len(unfinished) > 0 {
 		p.parts = withParts(unfinished, p.parts)
+		p.carries = true
 		rows = p.rows
 		only = ""
 		exposed = anyBox
@@ -243,6 +244,9 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 		return err
 	}
 	step.Rollout = setupRollout(step.Rollout, before.Head, before.Lines, after, p.parts, only)
+	if err := p.checkReaders(ctx, step); err != nil {
+		return err
+	}
 	if len(unfinished) > 0 {
 		step.Warnings = append(step.Warnings, "some boxes have not taken the last change yet, and get it with this one")
 	}

@@ -78,6 +78,10 @@ func (request Steer) Plan(ctx context.Context, s *repo.Snapshot) (*SteerPlan, er
 		case err != nil:
 			return nil, err
 		case changes:
+			next := contract.Pointer{Payload: contract.PointerPayload{Rollout: &contract.Rollout{}}}
+			if warning := olderCommands(head, next); warning != "" {
+				s.Notice("warning: " + warning)
+			}
 			p.Steps = append(p.Steps, step)
 		default:
 			p.Unchanged = append(p.Unchanged, step)

@@ -66,6 +66,9 @@ func (u Update) Plan(ctx context.Context, s *repo.Snapshot, progress Progress) (
 		if err != nil {
 			return nil, err
 		}
+		if err := p.checkReaders(ctx, step); err != nil {
+			return nil, err
+		}
 		step.Warnings = append(releaseWarnings(upload, heads[0], heads[1], errs[1]), step.Warnings...)
 		if step.Source = p.source; p.source != nil && len(p.source.Failed) > 0 {
 			step.Warnings = append(step.Warnings, failedOn(upload.Component, upload.Release.Version, *p.source))

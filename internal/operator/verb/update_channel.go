@@ -43,9 +43,12 @@ func (from OtherChannel) uploads(ctx context.Context, u Update, p *Plan, _ Progr
 	}
 	rows, err := s.Rows(ctx)
 	if err == nil {
-		record := status.RecordOf(source.Pointer, rows)
+		var rollout status.Rollout
+		rollout, err = s.Rollout(ctx, source.Pointer, rows)
+		record := status.RecordOf(source.Pointer, rows, rollout.Evidence)
 		p.source = &record
-	} else if from.MinAge != nil {
+	}
+	if err != nil && from.MinAge != nil {
 		return nil, err
 	}
 	if from.MinAge != nil {

@@ -36,8 +36,9 @@ func (r Rollout) policy(head repo.Head, deployment contract.DeploymentID) (use c
 	use = waves.DefaultPolicy()
 	switch {
 	case keep != nil:
-		use = *keep
-		from = inherited
+		if use = *keep; len(use.Waves) > 0 {
+			from = inherited
+		}
 	case deployment.HasWaves():
 		from = byDefault
 	}
@@ -60,12 +61,13 @@ func (r Rollout) policy(head repo.Head, deployment contract.DeploymentID) (use c
 			keep = nil
 		}
 	}
-	allAtOnce := r.Urgent || r.Spread != nil && *r.Spread == 0 && from != typed
-	if allAtOnce || len(use.Waves) == 0 {
+	if r.allAtOnce() && (r.Urgent || from != typed) || len(use.Waves) == 0 {
 		from = noWaves
 	}
 	return use, from, keep
 }
+
+func (r Rollout) allAtOnce() bool { return r.Urgent || r.Spread != nil && *r.Spread == 0 }
 
 // A wavePlanner adds waves to one step.
 type wavePlanner struct {
@@ -83,17 +85,19 @@ func (p *Plan) addWaves(ctx context.Context, step *Step, exposed func(*status.Ro
 	if step.head.Rollout().Paused() {
 		w.warn("the rollout of %s is paused. This promote takes its place, and is not", status.ReleaseName(step.head.Pointer))
 	}
-	// A setup that restarts nothing gives no evidence, and may be what brings a new box its secrets.
-	if w.from == noWaves || step.Component == layout.Box && len(p.parts) == 0 && w.from != typed {
-		return w.checkReaders(ctx)
+	if before := step.head.Rollout(); p.carries && len(before.Waves) > 0 && w.from == noWaves &&
+		!p.Rollout.allAtOnce() && p.Rollout.Waves == nil { // what has stopped there must not reach all boxes with this
+		w.policy = contract.WavePolicy{Waves: waves.DefaultPolicy().Waves, Bake: before.Bake}
+		w.from = inherited
 	}
-	if p.rowsErr != nil && w.from >= inherited {
+	switch {
+	// A setup that restarts nothing gives no evidence, and may be what brings a new box its secrets.
+	case w.from == noWaves, step.Component == layout.Box && len(p.parts) == 0 && w.from != typed:
+		return nil
+	case p.rowsErr != nil && w.from != byHalt:
 		return fmt.Errorf("can't choose witnesses: %w. %s", p.rowsErr, withoutWaves)
 	}
-	if err := w.plan(ctx); err != nil {
-		return err
-	}
-	return w.checkReaders(ctx)
+	return w.plan(ctx)
 }
 
 const withoutWaves = "To promote without waves, add -spread 0s"
@@ -102,29 +106,35 @@ func (w wavePlanner) warn(format string, args ...any) {
 	w.step.Warnings = append(w.step.Warnings, fmt.Sprintf(format, args...))
 }
 
-// checkReaders returns an error if the pointer gets its first policy, and boxes are too old to read that.
-func (w wavePlanner) checkReaders(ctx context.Context) error {
-	if w.step.Policy == nil && w.step.Rollout == nil || w.step.head.Payload.Policy != nil || w.Rollout.Strand {
+// checkReaders returns an error if a pointer gets its first policy or rollout, and boxes are too old to read that.
+func (p *Plan) checkReaders(ctx context.Context, step *Step) error {
+	next := step.head.Pointer
+	next.Payload.Policy = step.Policy
+	next.Payload.Rollout = step.Rollout
+	if warning := olderCommands(step.head, next); warning != "" {
+		step.Warnings = append(step.Warnings, warning)
+	}
+	if step.Policy == nil && step.Rollout == nil || p.Rollout.Strand {
 		return nil
 	}
-	next := w.step.head.Pointer
-	next.Payload.Policy = w.step.Policy
-	next.Payload.Rollout = w.step.Rollout
-	if before, _ := w.step.head.Needs(); !w.step.head.PromotedAt.IsZero() && before.Max(wavesSince) != before {
-		w.warn("from now on, older releases of the command can't read the pointer of %s on %s. Upgrade each that runs "+
-			"somewhere, such as a timer with 'sluice refresh'", w.step.Component, w.step.Channel)
-	}
-	return w.snapshot.CheckReadable(ctx, w.step.head.Pointer, next)
+	return p.snapshot.CheckReadable(ctx, step.head.Pointer, next)
 }
 
-// wavesSince is the version of the pointer that has waves.
-var wavesSince = contract.Step{Major: 1, Minor: 4}
+// olderCommands warns if released commands can read a pointer, and not the next.
+func olderCommands(head repo.Head, next contract.Pointer) string {
+	isNew := func(p contract.Pointer) bool { return p.Payload.Policy != nil || p.Payload.Rollout != nil }
+	if head.PromotedAt.IsZero() || isNew(head.Pointer) || !isNew(next) {
+		return ""
+	}
+	return fmt.Sprintf("with this, older releases of the command can't read the pointer of %s on %s. Upgrade each that "+
+		"runs somewhere, such as a timer with 'sluice refresh'", head.Component, head.Channel)
+}
 
 func (w wavePlanner) plan(ctx context.Context) error {
 	followers, unable, lost := w.followers()
 	// Whoever writes to the store can hide heartbeats, and must not get a promote without waves by that.
 	boxes := len(followers)
-	if w.from >= inherited && w.step.From != "" {
+	if w.step.From != "" {
 		boxes += lost
 	}
 	if waves.IsDefault(w.policy) && w.from != typed && w.from != byHalt && boxes < waves.DefaultFrom {
@@ -138,8 +148,12 @@ func (w wavePlanner) plan(ctx context.Context) error {
 	if stop, err := w.checkUnable(unable, boxes); stop || err != nil {
 		return err
 	}
-	all, sizes := waves.Request{Sizes: w.policy.Waves, Boxes: boxes, Candidates: candidates,
-		StopAfter: w.Rollout.Guard.HaltAfter, Spread: w.step.Spread}.Plan()
+	request := waves.Request{Sizes: w.policy.Waves, Boxes: boxes, Candidates: candidates,
+		StopAfter: w.Rollout.Guard.HaltAfter, Spread: w.step.Spread}
+	if w.from != typed && slices.Equal(w.policy.Waves, waves.HaltPolicy(request.StopAfter).Waves) {
+		request.Least = request.StopAfter // a smaller wave would stop, and be halted, after fewer failures
+	}
+	all, sizes := request.Plan()
 	if len(all) == 0 {
 		return w.explainNoWaves(boxes, len(candidates))
 	}
@@ -168,7 +182,7 @@ func (w wavePlanner) followers() (followers []*status.Row, unable []string, lost
 			unable = append(unable, r.Label)
 		}
 		_, hasBundle := w.step.upload.Release.For(contract.Platform(r.Platform))
-		if r.Follows(w.step.Target) && !r.New && r.Running != "" && hasBundle && w.exposed(r) {
+		if r.Follows(w.step.Target) && !r.New && (r.Running != "" || w.step.From != "") && hasBundle && w.exposed(r) {
 			followers = append(followers, r)
 		}
 	}
@@ -200,10 +214,11 @@ func (w wavePlanner) checkUnable(unable []string, boxes int) (stop bool, _ error
 		"line for %s", status.Some(unable), contract.ReceiptsPrefix)
 	switch {
 	case w.from == typed && !w.Rollout.Strand:
-		return true, outcome.Config("%s. See 'Waves' in the guide. With -strand they wait until the rollout is complete",
+		return true, outcome.Config("%s. See 'Waves' in the guide. With -strand they are left behind",
 			cause)
 	case w.from >= inherited:
-		w.warn("%s. They wait until the rollout is complete", cause)
+		w.warn("%s. They wait until that is mended. Those that can read the pointer also begin once the rollout is "+
+			"complete", cause)
 		return false, nil
 	case w.from == byHalt:
 		w.warn("-halt-after holds only while this command runs, because %s", cause)
@@ -221,7 +236,10 @@ func (w wavePlanner) explainNoWaves(boxes, candidates int) error {
 	case w.from == typed && boxes == 0 && unaccepted:
 		return outcome.Config("only accepted boxes can be witnesses, and channel %s has none. See 'sluice trust accept'",
 			w.step.Channel)
-	case w.from >= inherited && hasWaves && candidates == 0:
+	case w.step.From == w.step.To && !status.HasRollout(w.step.head.Pointer): // as after a restore, with no heartbeats
+	case w.from == byHalt && hasWaves && candidates == 0:
+		w.warn("-halt-after holds only while this command runs, because no box can be a witness")
+	case hasWaves && candidates == 0:
 		return outcome.Config("no box of channel %s can be a witness: see 'sluice status'. %s", w.step.Channel, withoutWaves)
 	case w.from == typed && boxes > 0:
 		w.warn("with %s, -waves %s leaves none for a second wave. Later promotes inherit it", plural(boxes), w.policy.Waves)
