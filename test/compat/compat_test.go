@@ -1,11 +1,13 @@
 package compat
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 
+	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/reason"
 	"sluice/test/released"
@@ -49,6 +51,10 @@ func takeOver(t *testing.T, s snapshot, heir programs) {
 			}
 			want := decode[history](w, w.read(w.path(historyFile)))
 			w.expect("the history", decode[history](w, w.sluice("history", "-json")), want)
+		},
+		// So all that follows is also shown for a deployment that has waves by default, and too few boxes for any.
+		"only a new deployment has waves by default": func(w *world) {
+			w.expect("whether it has", w.pointer(notes).Deployment.HasWaves(), atLeast(s.maker, wavesSince))
 		},
 		"the last heartbeat can be read": func(w *world) {
 			type row struct{ Component, Running string }
@@ -182,11 +188,52 @@ func TestNewMinors(t *testing.T) {
 
 		w.settle()
 		w.advance()
+		for _, f := range w.used {
+			if f.end != nil {
+				f.end(w)
+			}
+		}
+		w.settle()
 		w.command = old
 		w.expectCurrent()
 		w.sluice("rollback", "notes", "-yes")
 		w.settle()
 		w.expect("the good version", w.linked(layout.Good, notes), 3)
+	})
+}
+
+// A command that knows neither waves nor groups must not sign a pointer without them.
+func TestEarlierCommandsLeaveWavesAlone(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release released.Release) {
+		if atLeast(release, wavesSince) {
+			return
+		}
+		old, today := programsOf(t, release), programsOf(t, unreleased)
+		w := loadSnapshot(t, release).restore(t, today, today)
+		w.heir = release // so that it is not the bundle which is too new
+		w.finishRoll()
+		w.sluice("update", "-file", w.pack(), "-waves", "1", "-strand", "-yes")
+		w.sluice("set", "SLUICE_GROUP=db", "-box", label, "-strand", "-yes")
+		bundle := w.pack()
+		pointers := func() []contract.Pointer { return []contract.Pointer{w.pointer(notes), w.pointer(layout.Box)} }
+		before := string(contract.EncodeJSON(pointers()))
+
+		w.command = old
+		for _, args := range [][]string{
+			{"update", "-file", bundle, "-yes"},
+			{"update", "-file", bundle, "-yes", "-replace", "-strand"},
+			{"rollback", "notes", "-yes"},
+			{"refresh", "notes", "-expires", "48h"},
+			{"set", "SLUICE_LOG_LINES=5", "-yes"},
+			{"set", "notes=stable", "-yes", "-replace", "-strand"},
+			{"set", "-again", "-yes"},
+			{"rollback", "box", "-yes"},
+		} {
+			out, err := w.prepareSluice(args...).CombinedOutput()
+			w.expect(fmt.Sprintf("how %s ends, after %s", args, out), err, "exit status 69")
+			w.expectContains(string(out), string(reason.UpgradeNeeded))
+			w.expect(fmt.Sprint("what is promoted after ", args), string(contract.EncodeJSON(pointers())), before)
+		}
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -24,7 +25,12 @@ type feature struct {
 	pack  func(r *recipe)             // what each version of notes has for it, if anything
 	use   func(w *world)              // what the operator does after promoting w.version, if anything
 	check func(w *world, version int) // that it works on the box, which runs this version
+	// end is for a feature that keeps older commands from reading a pointer: how the operator does without it again.
+	end func(w *world)
 }
+
+// wavesSince is the first release that has waves and groups.
+var wavesSince = unreleased
 
 // features are in use in every test. Add each new one here.
 var features = []feature{
@@ -98,6 +104,27 @@ var features = []feature{
 			}](w, w.read(filepath.Join(w.place(layout.Good, notes), contract.ManifestName)))
 			w.expect("the version of the manifest", m.Schema, "1.2")
 			w.expect("the probes", m.Gate.Probes, []probe{{"restart", "notes.service"}})
+		},
+	},
+	{ // a policy for waves. One box makes no waves, and `fetch once` does not say that it could: hence -strand
+		command: wavesSince, box: wavesSince, reader: wavesSince,
+		use: func(w *world) { w.sluice("set", "notes=stable", "-waves", "1,50%", "-bake", "5m", "-strand", "-yes") },
+		check: func(w *world, _ int) {
+			w.expect("the policy", w.pointer(layout.Box).Payload.Policy, &contract.WavePolicy{
+				Waves: contract.WaveSizes{{Number: 1}, {Number: 50, Percent: true}}, Bake: contract.Duration(5 * time.Minute)})
+		},
+		end: func(w *world) { w.sluice("set", "notes=stable", "-waves", "none", "-yes") },
+	},
+	{ // a group, whose members write receipts
+		command: wavesSince, box: wavesSince, reader: wavesSince,
+		use: func(w *world) { w.sluice("set", "SLUICE_GROUP=db", "-box", label, "-strand", "-yes") },
+		check: func(w *world, _ int) {
+			receipt := decode[struct{ Group string }](w, w.payload(contract.ReceiptKey(label)))
+			w.expect("the group in the receipt", receipt.Group, "db")
+		},
+		end: func(w *world) {
+			w.sluice("set", "SLUICE_GROUP=", "-box", label, "-yes")
+			w.sluice("set", "SLUICE_LOG_LINES=5", "-yes") // the last setup still says who has left
 		},
 	},
 }

@@ -128,6 +128,19 @@ func (w *world) read(path string) string {
 	return string(data)
 }
 
+// payload returns the signed document that the store has under a key.
+func (w *world) payload(key string) string {
+	w.t.Helper()
+	return string(decode[struct{ Payload []byte }](w, w.read(w.path(storeFolder, key))).Payload)
+}
+
+func (w *world) pointer(c contract.Component) contract.Pointer {
+	w.t.Helper()
+	p, err := contract.Spoken.DecodePointer([]byte(w.payload(contract.PointerKey(c, "stable", contract.WrittenMajor))))
+	w.must(err)
+	return p
+}
+
 // write writes a file, whose name is relative to the world.
 func (w *world) write(name, text string, mode fs.FileMode) {
 	w.t.Helper()
