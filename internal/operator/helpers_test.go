@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/trust"
 	"sluice/test/golden"
 	"sluice/test/signed"
 )
@@ -60,11 +62,16 @@ func reportNow(t *testing.T, o *repo.Snapshot, beat contract.Heartbeat) {
 	beat.Deployment = o.Trust.Document.Deployment
 	beat.Platform = cmp.Or(beat.Platform, "linux-amd64")
 	beat.At = contract.At(now)
-	for key, data := range signed.Report(o.Home.Deployment.Enrolment, beat) {
-		put(t, o, key, data)
-		if err := os.Chtimes(filepath.Join(strings.TrimPrefix(o.Store.String(), "file://"), key), now, now); err != nil {
-			t.Fatal(err)
-		}
+	folder := strings.TrimPrefix(o.Store.String(), "file://")
+	enrolment := contract.EnrolmentKey(beat.Label)
+	if _, err := os.Stat(filepath.Join(folder, enrolment)); err != nil {
+		put(t, o, enrolment, signed.Report(o.Home.Deployment.Enrolment, beat)[enrolment])
+	}
+	file := filepath.Join(folder, contract.StatusKey(beat.Label))
+	data := trust.Sign(contract.HeartbeatLadder, beat.Encode(), signed.Key(beat.Label)).Encode()
+	err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, data, 0o644), os.Chtimes(file, now, now))
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
