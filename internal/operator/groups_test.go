@@ -58,7 +58,7 @@ func TestJoiningAndLeavingAGroup(t *testing.T) {
 
 	f.sets("box-1", "SLUICE_GROUP=db")
 	f.expectGroup("box-1")
-	f.notices = nil
+	f.expectNotices(2) // it is alone, and older commands can't read it
 	f.sets("box-2", "SLUICE_GROUP=db")
 	f.expectGroup("box-1", "box-2")
 	f.expectNotices(0)

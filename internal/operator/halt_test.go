@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sluice/internal/contract"
+	"sluice/internal/operator/repo"
 	"sluice/internal/operator/verb"
 	"sluice/internal/reason"
 	"sluice/internal/status"
@@ -52,14 +53,19 @@ func TestHaltAfterImpliesWaves(t *testing.T) {
 		want    string
 		notices int
 	}{
-		"one":         {earlierFleet, 5, nil, haltAfter(1), "no policy, [1 2 0] for 10s", 1},
-		"three":       {earlierFleet, 10, nil, haltAfter(3), "no policy, [3 2 0] for 10s", 1},
-		"two boxes":   {newFleet, 2, nil, haltAfter(1), "no policy, [1 0] for 10s", 1},
-		"one box":     {newFleet, 1, nil, haltAfter(1), noWaves, 0},
-		"with a bake": {earlierFleet, 2, nil, baking(haltAfter(1), time.Hour), "no policy, [1 0] for 1h0m0s", 1},
-		"all at once": {earlierFleet, 3, nil, spreading(haltAfter(1), 0), noWaves, 0},
-		"an old box":  {earlierFleet, 3, func(f *fleet) { f.edits(beforeWaves, "box-1") }, haltAfter(1), noWaves, 1},
-		"an old door": {newFleet, 3, func(f *fleet) { f.edits(withoutReceipts, f.labels()...) }, haltAfter(1), noWaves, 1},
+		"one":                  {earlierFleet, 5, nil, haltAfter(1), "no policy, [1 2 0] for 10s", 1},
+		"three":                {earlierFleet, 12, nil, haltAfter(3), "no policy, [3 3 0] for 10s", 1},
+		"as many as there are": {earlierFleet, 3, nil, haltAfter(3), noWaves, 0},
+		"two boxes":            {newFleet, 2, nil, haltAfter(1), "no policy, [1 0] for 10s", 1},
+		"one box":              {newFleet, 1, nil, haltAfter(1), noWaves, 0},
+		"with a bake":          {earlierFleet, 2, nil, baking(haltAfter(1), time.Hour), "no policy, [1 0] for 1h0m0s", 1},
+		"all at once":          {earlierFleet, 3, nil, spreading(haltAfter(1), 0), noWaves, 0},
+		"an old box":           {earlierFleet, 3, func(f *fleet) { f.edits(beforeWaves, "box-1") }, haltAfter(1), noWaves, 1},
+		"an old door":          {newFleet, 3, func(f *fleet) { f.edits(withoutReceipts, f.labels()...) }, haltAfter(1), noWaves, 1},
+		"an old door, and waves are turned off": {newFleet, 3, func(f *fleet) {
+			f.edits(withoutReceipts, f.labels()...)
+			f.everywhere(f.release("2", inWaves("none")))
+		}, haltAfter(1), "none for 1m0s, no waves", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := c.fleet(t, c.boxes)
@@ -69,8 +75,10 @@ func TestHaltAfterImpliesWaves(t *testing.T) {
 			p := f.release("3", c.rollout)
 			f.expectEqual("the promote", shape(p), c.want)
 			f.expectNotices(c.notices)
-			if all := p.Rollout().Waves; len(all) > 0 {
-				f.expectEqual("failures that stop it", all[0].StopAfter, c.rollout.Guard.HaltAfter)
+			for _, wave := range p.Rollout().Waves {
+				if len(wave.Witnesses) > 0 {
+					f.expectEqual("failures that stop it", wave.StopAfter, c.rollout.Guard.HaltAfter)
+				}
 			}
 		})
 	}
@@ -174,6 +182,10 @@ func TestHaltAfterRunAgain(t *testing.T) {
 			f.refreshes()
 			f.wait(month)
 		}, false},
+		"long after its last wave": {false, func(f *fleet, p pointer) {
+			f.everywhere(p)
+			f.wait(month)
+		}, false},
 	} {
 		for source, request := range requests {
 			simulated(t, name+", "+source, func(t *testing.T) {
@@ -215,6 +227,34 @@ func TestRollbackTakesUpTheGuard(t *testing.T) {
 					f.failsOn(p, f.witnesses(p, 1)...)
 				}
 			}), ending, current)
+		})
+	}
+}
+
+// A build server may guard its promote. It may not go back whenever it finds a box that is down.
+func TestABuildServerGuardsOnlyWhileARolloutLasts(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		scope   repo.Scope
+		after   time.Duration
+		ending  verb.Ending
+		current contract.Version
+	}{
+		"a build server, at once": {repo.Scope{NoSetups: true}, time.Minute, verb.EndingHalted, "1"},
+		"a build server, later":   {repo.Scope{NoSetups: true}, 24 * time.Hour, verb.EndingFailed, "2"},
+		"an owner, later":         {repo.Scope{}, 24 * time.Hour, verb.EndingHalted, "1"},
+	} {
+		simulated(t, name, func(t *testing.T) {
+			f := newFleet(t, 3)
+			f.everywhere(f.release("2", verb.Rollout{}))
+			f.wait(c.after)
+			f.says("shop", func(c *contract.ComponentStatus) {
+				c.Drift = drifted("service:web.service", contract.NodeDown)
+			}, "box-1")
+			f.Scope = c.scope
+			request := verb.Rollback{Component: "shop", Channel: "stable", Rollout: haltAfter(1)}
+			plan, err := request.Plan(t.Context(), f.snapshot())
+			f.expectEnding(f.follows(plan, err), c.ending, c.current)
 		})
 	}
 }

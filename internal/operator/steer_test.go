@@ -198,7 +198,9 @@ func TestPauseWithoutWaves(t *testing.T) {
 		return err
 	})
 	f.edits(func(beat *contract.Heartbeat) { beat.Speaks = contract.Spoken }, "box-1")
+	f.notices = nil
 	f.steered(verb.Pause)
+	f.expectNotices(1) // of older commands
 	f.expectRollout(status.RolloutPaused, 1)
 
 	next := f.release("3", verb.Rollout{})

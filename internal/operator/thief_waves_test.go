@@ -151,7 +151,8 @@ func TestFalseHeartbeatsTakeNoWavesAway(t *testing.T) {
 	}
 	for name, lie := range lies {
 		for policy, prepare := range map[string]func(*fleet){
-			"inherited": func(f *fleet) { f.everywhere(f.release("2", verb.Rollout{})) },
+			"inherited":  func(f *fleet) { f.everywhere(f.release("2", verb.Rollout{})) },
+			"by default": func(*fleet) {},
 		} {
 			t.Run(name+", "+policy, func(t *testing.T) {
 				f := newFleet(t, 4)
@@ -170,6 +171,14 @@ func TestFalseHeartbeatsTakeNoWavesAway(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Nor does it help to show the heartbeats from before the first install, when the boxes had nothing to lose.
+func TestEarlyHeartbeatsTakeNoWavesAway(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3)
+	f.says("shop", func(c *contract.ComponentStatus) { *c = contract.ComponentStatus{Channel: "stable"} }, f.labels()...)
+	f.expectEqual("the promote", shape(f.release("2", verb.Rollout{})), defaultPolicy+", [1 1 0] for 1m0s")
 }
 
 // The store shows the pointer from before a pause. Nothing that the operator signs without deciding so ends the pause

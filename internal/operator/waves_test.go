@@ -35,9 +35,6 @@ func TestWavesByDefault(t *testing.T) {
 		"the third is on another channel": {newFleet, 3, func(f *fleet) {
 			f.says("shop", func(c *contract.ComponentStatus) { c.Channel = "beta" }, "box-3")
 		}, noWaves, 0},
-		"a first install": {newFleet, 3, func(f *fleet) {
-			f.says("shop", func(c *contract.ComponentStatus) { c.Running = "" }, f.labels()...)
-		}, noWaves, 0},
 		"one is too old":     {newFleet, 3, func(f *fleet) { f.edits(beforeWaves, "box-1") }, noWaves, 1},
 		"one of two is":      {newFleet, 2, func(f *fleet) { f.edits(beforeWaves, "box-1") }, noWaves, 0},
 		"one has no receipt": {newFleet, 3, func(f *fleet) { f.edits(withoutReceipts, "box-1") }, noWaves, 1},
@@ -57,6 +54,14 @@ func TestWavesByDefault(t *testing.T) {
 			f.expectNotices(c.notices)
 		})
 	}
+}
+
+func TestAFirstPromoteHasNoWaves(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3)
+	f.says("shop", func(c *contract.ComponentStatus) { *c = contract.ComponentStatus{Channel: "beta"} }, f.labels()...)
+	request := verb.Update{Source: filesOf(f.upload("1")), Channel: "beta"}
+	f.expectEqual("the promote", shape(f.carryOut(request.Plan(t.Context(), f.snapshot(), verb.NoProgress{}))), noWaves)
 }
 
 func TestWavesAreSuggestedOnce(t *testing.T) {
@@ -227,10 +232,6 @@ func TestChoiceOfWitnesses(t *testing.T) {
 		"the others are down": func(f *fleet) {
 			shop(f, func(c *contract.ComponentStatus) { c.Drift = drifted("service:web.service", contract.NodeDown) })
 		},
-		"the others have nothing to lose": func(f *fleet) {
-			f.says("shop", func(c *contract.ComponentStatus) { c.Running = "" }, "box-2", "box-3")
-			f.switchOff("box-4")
-		},
 		"the others have windows":   func(f *fleet) { each(f, "SLUICE_WINDOW=02:00 1h") },
 		"the others have a group":   func(f *fleet) { each(f, "SLUICE_GROUP=db") },
 		"it has failed the release": func(f *fleet) { f.rollsBack(f.release("2", verb.Rollout{}), chosen) },
@@ -348,9 +349,10 @@ func TestASetupOnTopOfAnUnfinishedOne(t *testing.T) {
 		line  string
 		waves bool
 	}{
-		"running":              {inWaves("1"), func(*fleet, contract.Pointer) {}, "", "SLUICE_RATE=100000", true},
-		"stopped":              {inWaves("1"), stop, "", "SLUICE_RATE=100000", true},
-		"stopped, for one box": {inWaves("1"), stop, "box-1", "shop.PORT=82", true},
+		"running":                             {inWaves("1"), func(*fleet, contract.Pointer) {}, "", "SLUICE_RATE=100000", true},
+		"stopped":                             {inWaves("1"), stop, "", "SLUICE_RATE=100000", true},
+		"stopped, for one box":                {inWaves("1"), stop, "box-1", "shop.PORT=82", true},
+		"stopped, under a guard that is gone": {haltAfter(1), stop, "", "SLUICE_RATE=100000", true},
 		"in the last wave": {inWaves("1"), func(f *fleet, p contract.Pointer) { f.passes(p, allWitnesses(p)...) },
 			"", "SLUICE_RATE=100000", true},
 		"finished": {inWaves("1"), (*fleet).everywhere, "", "SLUICE_RATE=100000", false},
@@ -417,6 +419,10 @@ func TestRipeningLooksAtBoxes(t *testing.T) {
 			_, err = plan.Commit(f.Context())
 			f.must(err)
 		}, verb.FailedThere, 1, 0},
+		"stopped by a service that has come back": {func(f *fleet, p contract.Pointer) {
+			f.takes(p, f.witnesses(p, 1)...)
+			f.signs(p, contract.StandingFailed, f.witnesses(p, 1)...)
+		}, verb.FailedThere, 0, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := earlierFleet(t, 3)
@@ -440,10 +446,9 @@ func TestRipeningLooksAtBoxes(t *testing.T) {
 			} else {
 				f.worded(plan.Skips[0].Text)
 			}
-			if step := from(nil).Steps[0]; c.healthy >= 0 { // a person decides, and is shown what has come of it
-				f.expectEqual("healthy, failed and warnings", []int{len(step.Source.Healthy), len(step.Source.Failed),
-					len(step.Warnings)}, []int{c.healthy, c.failed, c.failed})
-			}
+			step := from(nil).Steps[0] // a person decides, and is shown what has come of it
+			f.expectEqual("healthy, failed and warnings", []int{len(step.Source.Healthy), len(step.Source.Failed),
+				len(step.Warnings)}, []int{c.healthy, c.failed, c.failed})
 		})
 	}
 }
