@@ -61,7 +61,8 @@ func TestHaltAfterImpliesWaves(t *testing.T) {
 		"with a bake":          {earlierFleet, 2, nil, baking(haltAfter(1), time.Hour), "no policy, [1 0] for 1h0m0s", 1},
 		"all at once":          {earlierFleet, 3, nil, spreading(haltAfter(1), 0), noWaves, 0},
 		"an old box":           {earlierFleet, 3, func(f *fleet) { f.edits(beforeWaves, "box-1") }, haltAfter(1), noWaves, 1},
-		"an old door":          {newFleet, 3, func(f *fleet) { f.edits(withoutReceipts, f.labels()...) }, haltAfter(1), noWaves, 1},
+		"an old door": {newFleet, 3, func(f *fleet) { f.edits(withoutReceipts, f.labels()...) },
+			haltAfter(1), noWaves, 1},
 		"an old door, and waves are turned off": {newFleet, 3, func(f *fleet) {
 			f.edits(withoutReceipts, f.labels()...)
 			f.everywhere(f.release("2", inWaves("none")))

@@ -349,7 +349,8 @@ func TestASetupOnTopOfAnUnfinishedOne(t *testing.T) {
 		line  string
 		waves bool
 	}{
-		"running":                             {inWaves("1"), func(*fleet, contract.Pointer) {}, "", "SLUICE_RATE=100000", true},
+		"running": {inWaves("1"), func(*fleet, contract.Pointer) {},
+			"", "SLUICE_RATE=100000", true},
 		"stopped":                             {inWaves("1"), stop, "", "SLUICE_RATE=100000", true},
 		"stopped, for one box":                {inWaves("1"), stop, "box-1", "shop.PORT=82", true},
 		"stopped, under a guard that is gone": {haltAfter(1), stop, "", "SLUICE_RATE=100000", true},
