@@ -55,7 +55,7 @@ func Status(format string, args ...any) {
 	text := phrase.Plain(fmt.Sprintf(format, args...)) // a line break would begin another notification (sd_notify(3))
 	// An inherited NOTIFY_SOCKET is that of another service, whose status this would replace.
 	if Started() {
-		_, _ = daemon.SdNotify(false, "STATUS="+text)
+		_, _ = daemon.SdNotify(false, "STATUS="+strings.ToValidUTF8(text[:min(len(text), maxStatus)], ""))
 	}
 	if term.IsTerminal(int(os.Stderr.Fd())) {
 		line := []rune(text)
@@ -150,3 +150,6 @@ func (h *handler) Handle(_ context.Context, r slog.Record) error {
 	_, err := fmt.Fprintln(h.out, phrase.Plain(line.String()))
 	return err
 }
+
+// maxStatus is how many bytes of a status are sent. systemd ignores a notification of 4 KiB or more.
+const maxStatus = 2000

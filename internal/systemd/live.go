@@ -102,7 +102,7 @@ func (l *Live) talk(ctx context.Context, do func(*sd.Conn) error) error {
 		var answer dbus.Error
 		if err == nil || errors.As(err, &answer) && answer.Name != "org.freedesktop.DBus.Error.NoReply" &&
 			answer.Name != "org.freedesktop.DBus.Error.Disconnected" || ctx.Err() != nil {
-			return err
+			return duringShutdown(err)
 		}
 		l.Close() // a fresh connection next time
 		if deadline.IsZero() {
@@ -117,6 +117,17 @@ func (l *Live) talk(ctx context.Context, do func(*sd.Conn) error) error {
 		case <-time.After(awayPause):
 		}
 	}
+}
+
+// duringShutdown marks a refusal that only says that the machine is going down. A job in mode "replace" is destructive
+// only if it would undo an irreversible one, as those of a reboot are (--job-mode in systemctl(1)).
+func duringShutdown(err error) error {
+	var answer dbus.Error
+	if errors.As(err, &answer) && (answer.Name == "org.freedesktop.systemd1.TransactionIsDestructive" ||
+		answer.Name == "org.freedesktop.systemd1.ShuttingDown") {
+		return fmt.Errorf("%w: %w", ErrAway, err)
+	}
+	return err
 }
 
 // Unit asks for all properties at once.
