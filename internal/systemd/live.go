@@ -120,7 +120,8 @@ func (l *Live) talk(ctx context.Context, do func(*sd.Conn) error) error {
 }
 
 // duringShutdown marks a refusal that only says that the machine is going down. A job in mode "replace" is destructive
-// only if it would undo an irreversible one, as those of a reboot are (--job-mode in systemctl(1)).
+// only if it would undo an irreversible one, as those of a reboot are (--job-mode in systemctl(1)). Mode "fail" is only
+// for Sluice's own transient units, so that is not the release's fault either.
 func duringShutdown(err error) error {
 	var answer dbus.Error
 	if errors.As(err, &answer) && (answer.Name == "org.freedesktop.systemd1.TransactionIsDestructive" ||

@@ -89,7 +89,7 @@ func (c Choice) preference(r *status.Row, setup contract.Setup) preference {
 		return wasMute
 	case r.Component != layout.Box && last.Version == c.Version && (status.EndedBadly(last) || r.Verdict().Blames):
 		return hasFailedIt
-	case r.NeedsPerson():
+	case r.NeedsPerson(), r.Running == "": // a first install says little about an update
 		return unwell
 	case r.Running == string(c.Version):
 		return runsIt

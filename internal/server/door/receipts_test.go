@@ -42,7 +42,9 @@ func TestReceipts(t *testing.T) {
 	for _, text := range []string{"baking", "passed"} {
 		_, _ = read(waiter) // so the door has the one before
 		var waiting sync.WaitGroup
-		waiting.Go(func() { changed, cursor, err = waiter.(store.ReceiptWaiter).WaitForReceipts(t.Context(), boxes, cursor) })
+		waiting.Go(func() {
+			changed, cursor, err = waiter.(store.ReceiptWaiter).WaitForReceipts(t.Context(), boxes, cursor)
+		})
 		if err := write(witness, text); err != nil {
 			t.Fatal(err)
 		}
