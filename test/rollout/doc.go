@@ -4,5 +4,5 @@
 // Each scenario has a component of its own. `make test` plays a sample of them, and EXHAUSTIVE=1 all. To play one, as
 // root, after `make pipeline`, and with VERSITYGW naming the S3 server:
 //
-//	BIN=$PWD/bin EXHAUSTIVE=1 go test -exec $PWD/test/isolate -v -run 'TestRollouts/.*/pause' ./test/rollout
+//	BIN=$PWD/bin EXHAUSTIVE=1 go test -exec $PWD/test/isolate -v -run TestRollouts/paused ./test/rollout
 package rollout

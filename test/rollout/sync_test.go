@@ -38,10 +38,10 @@ func syncByOwner(s *scene, witness, owned contract.Label) {
 	s.shell(owned, "sed -i /^SLUICE_WINDOW=/d /etc/sluice/box.conf")
 }
 
-// sync runs `sluice sync` on a box, and checks its exit status.
+// sync runs `sluice sync` for the component on a box, and checks its exit status.
 func (s *scene) sync(label contract.Label, want int) {
 	s.Helper()
-	c := s.machines[label].Command(s.Context(), "/srv/sluice", "sync")
+	c := s.machines[label].Command(s.Context(), "/srv/sluice", "sync", string(s.component))
 	if said, err := c.CombinedOutput(); c.ProcessState.ExitCode() != want {
 		s.Fatalf("sync on %s: %v, want exit status %d: %s", label, err, want, said)
 	}
