@@ -1,11 +1,13 @@
 package rollout
 
 import (
+	"context"
 	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/test/box"
 )
 
 // `sluice sync` overrules the window of its box, and not the waves.
@@ -41,7 +43,9 @@ func syncByOwner(s *scene, witness, owned contract.Label) {
 // sync runs `sluice sync` for the component on a box, and checks its exit status.
 func (s *scene) sync(label contract.Label, want int) {
 	s.Helper()
-	c := s.machines[label].Command(s.Context(), "/srv/sluice", "sync", string(s.component))
+	ctx, cancel := context.WithTimeout(s.Context(), box.RollTime) // it may install a release that waits for its cue
+	defer cancel()
+	c := s.machines[label].Command(ctx, "/srv/sluice", "sync", string(s.component))
 	if said, err := c.CombinedOutput(); c.ProcessState.ExitCode() != want {
 		s.Fatalf("sync on %s: %v, want exit status %d: %s", label, err, want, said)
 	}
