@@ -121,7 +121,10 @@ func (s *scene) ends(p contract.Pointer, label contract.Label, ways ...outcome.O
 	s.Helper()
 	result, err := (&box.Fleet{Box: s.machines[label].Box}).Ended(s.Context(), p, ways...)
 	if err != nil {
-		s.Fatalf("%s: %v\n%s", label, err, s.sluice("status"))
+		// A service that loops pushes Sluice's own lines out of the end of the journal.
+		own, _ := s.machines[label].Exec(s.Context(), "sh", "-c", `journalctl -q -o short-precise -n 40 -u "sluice-*@$0.*"
+			systemctl list-jobs; systemctl status -n 0 "sluice-*@$0.service"`, string(p.Component))
+		s.Fatalf("%s: %v\n%s%+v", label, err, own, s.status().row(label, p.Component))
 	}
 	return result
 }
@@ -165,7 +168,8 @@ func (s *scene) untouched(p contract.Pointer, labels ...contract.Label) {
 	s.Helper()
 	for _, label := range labels {
 		state := s.machines[label].state(p.Component)
-		if staged := record.Optional[contract.Staged](state, layout.StagedRecord); staged != nil && staged.Equal(p.Tuple()) {
+		staged := record.Optional[contract.Staged](state, layout.StagedRecord)
+		if staged != nil && staged.Equal(p.Tuple()) {
 			s.Fatalf("%s has staged %s", label, status.ReleaseName(p))
 		}
 		if result := record.Optional[contract.Result](state, layout.Result); result != nil && result.Equal(p.Tuple()) {
