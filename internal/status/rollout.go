@@ -176,6 +176,14 @@ func (w judged) mute(entry contract.ReceiptEntry, r *Rollout, now time.Time) boo
 		return now.Sub(w.LastEnding().At.Time) > LateAfter
 	case w.verdict.Health == NeedsPerson, w.verdict.Progress == Postponed:
 		return true
+	case w.Code() == reason.Group: // while other members roll, witnesses among them have news
+		last := r.Since.Time
+		for _, other := range r.Evidence {
+			if other.Since.After(last) {
+				last = other.Since.Time
+			}
+		}
+		return now.Sub(last) > time.Duration(r.Bake)+LateAfter
 	case w.verdict.Progress != Done:
 		return false
 	}

@@ -50,23 +50,30 @@ func StandingOf(rows []Row, p contract.Pointer) contract.Standing {
 // DownComponents returns the components of which a service does not work, sorted.
 func DownComponents(rows []Row) (down []contract.Component) {
 	for _, r := range rows {
-		if r.State == RollbackFailed || r.Reason.List().Has(reason.Down, reason.Looping, reason.Hung) {
+		if r.OutOfService() {
 			down = append(down, contract.Component(r.Component))
 		}
 	}
 	return down
 }
 
-// Restarts reports whether services of the component are being stopped or started, or are about to be.
-func (r Row) Restarts() bool {
-	return r.State == Rolling || r.triesNext || r.goesNext || r.Reason.List().Has(reason.Asked, reason.Starting)
+// OutOfService reports whether a service of the component does not work, or not yet.
+func (r *Row) OutOfService() bool {
+	return r.State == RollbackFailed ||
+		r.Reason != "" && r.Reason.List().Has(reason.Down, reason.Looping, reason.Hung, reason.Starting)
 }
 
-// PartsFrom returns what a rollout says that its setup changes. It is never nil.
+// Restarts reports whether services of the component are being stopped or started, or are about to be.
+func (r Row) Restarts() bool {
+	return r.State == Rolling || r.triesNext || r.goesNext || r.Reason.List().Has(reason.Asked)
+}
+
+// PartsFrom returns what a rollout says that its setup changes. It is never nil. Values that a box has refused
+// before have failed there: the setup may carry those of the one before it.
 func PartsFrom(changes map[contract.Component]contract.Change) Parts {
 	parts := Parts{}
 	for name, change := range changes {
-		parts[name] = ItsValues
+		parts[name] = SameValues
 		if change == contract.ChangeChannel {
 			parts[name] = ItsChannel
 		}

@@ -62,16 +62,23 @@ func obstacle(s Situation, member contract.Receipt, earlier bool) string {
 		return "has not reported as a member"
 	case member.Rolling:
 		return "is rolling"
-	case slices.ContainsFunc(member.Down, func(c contract.Component) bool { return !slices.Contains(s.Down, c) }):
+	case lacks(s.Down, member.Down):
 		return "is down" // and this box may be the last one that serves
 	case !listed || entry.Left: // it follows another channel
 		return ""
 	case !entry.Of(s.Pointer): // its last word may be that of a box that has died since
 		return "has not seen this promote"
+	case lacks(member.Down, s.Down): // so it waits for this box, whichever comes first
+		return ""
 	case earlier && entry.Standing == contract.StandingWaiting:
 		return "comes first"
 	case earlier && entry.Standing == contract.StandingBaking:
 		return "is baking"
 	}
 	return ""
+}
+
+// lacks reports whether some components lack one of the others.
+func lacks(some, others []contract.Component) bool {
+	return slices.ContainsFunc(others, func(c contract.Component) bool { return !slices.Contains(some, c) })
 }

@@ -121,6 +121,7 @@ func Replace(all []contract.Wave, gone []contract.Label, evidence Evidence, cand
 			delete(wave.Witnesses, label)
 		}
 		lost := len(before.Witnesses) - len(wave.Witnesses)
+		lost = max(lost, wave.Need-len(wave.Witnesses)) // an earlier one may have found nobody to take its place
 		switch {
 		case lost == 0:
 		case evidence.Passed(before):

@@ -112,8 +112,12 @@ func TestReplace(t *testing.T) {
 		}
 	})
 	t.Run("without another box, it does not open", func(t *testing.T) {
-		if got := Replace(all, first, Evidence{}, candidates(3)); (Evidence{}).Passed(got[0]) {
+		got := Replace(all, first, Evidence{}, candidates(3))
+		if (Evidence{}).Passed(got[0]) {
 			t.Errorf("%+v", got[0])
+		}
+		if later := Replace(got, nil, Evidence{}, candidates(4)); len(later[0].Witnesses) != 1 {
+			t.Errorf("once there is one: %+v", later[0])
 		}
 	})
 }

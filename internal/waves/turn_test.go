@@ -187,6 +187,10 @@ func TestGroup(t *testing.T) {
 			s.Down = []contract.Component{"db"}
 			m[last].Down = s.Down
 		}, true},
+		"the first waits until this one is up": {func(s *Situation, m members) {
+			s.Down = []contract.Component{"db"}
+			stands(m[first], contract.StandingWaiting)
+		}, true},
 		"its own service is down": {func(s *Situation, m members) {
 			s.Broken = true
 			*m[first] = contract.Receipt{}

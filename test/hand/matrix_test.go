@@ -59,6 +59,8 @@ var uses = map[string][]string{
 	"rollback": {"edge -yes", "edge -to 1 -yes", "-yes"},
 	"refresh": {"", "edge -expires 48h", "-deployment DEPLOYMENT -store STORE -key OWN.key",
 		"! -deployment another -store STORE -key OWN.key"},
+	"pause":           {"edge"},
+	"continue":        {"edge -now"},
 	"status":          {""},
 	"why":             {"box-1"},
 	"history":         {"", "edge -channel stable", "-box box-1"},

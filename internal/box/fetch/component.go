@@ -210,7 +210,7 @@ func (c *component) proceed(ctx context.Context, settingsRight bool) error {
 	switch {
 	case action != decide.Update && action != decide.Wait:
 		c.turn = nil
-	case !rootHasIt() || !c.errand.Tuple.Equal(facts.Promote):
+	case action == decide.Update: // also while root is asked: its answer may be that it is to be asked again
 		var unknown error
 		if facts.Offset, unknown = c.awaitTurn(ctx, *p, facts.Offset, now); unknown != nil {
 			c.suspend()

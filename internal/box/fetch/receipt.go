@@ -287,7 +287,11 @@ func (f *Fetcher) claim(ctx context.Context, name contract.Component, group cont
 	defer w.mu.Unlock()
 	f.loadLedger()
 	w.group = group
-	return f.writeReceipt(ctx, id, key)
+	err = f.writeReceipt(ctx, id, key)
+	if err == nil {
+		w.retry = time.Time{} // the end of the claim must not wait for it
+	}
+	return err
 }
 
 // release ends a claim. The receipt says so once root's records show that nothing rolls.

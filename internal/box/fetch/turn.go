@@ -46,16 +46,14 @@ func (c *component) awaitTurn(ctx context.Context, p contract.Pointer, offset ti
 	if err != nil {
 		return never, misconfigured(err)
 	}
-	if p.Payload.Rollout == nil && situation.Group.Name == "" && (offset == 0 || situation.Window == 0) {
+	if c.turn == nil || !c.turn.Record.Equal(p.Tuple()) {
+		c.turn = c.newTurn(p, now)
+	}
+	// The store may show the signature from before a pause.
+	ordered := p.Payload.Rollout != nil || c.turn.Record.Pause != nil || situation.Group.Name != ""
+	if !ordered && (offset == 0 || situation.Window == 0) {
 		c.turn = nil
 		return offset, nil
-	}
-	if c.turn == nil || !c.turn.Record.Equal(p.Tuple()) {
-		recorded := record.Optional[contract.Turn](c.state, layout.Turn)
-		if recorded != nil && recorded.Pause != nil && recorded.Pause.At.After(now.Add(status.MaxSkew)) {
-			recorded.Pause = nil // whoever was this user for a moment may have written a pause that nobody could end
-		}
-		c.turn = &turn{Turn: waves.NewTurn(p.Tuple(), recorded)}
 	}
 	t := c.turn
 	t.situation = situation
@@ -71,6 +69,15 @@ func (c *component) awaitTurn(ctx context.Context, p contract.Pointer, offset ti
 	return never, nil
 }
 
+// newTurn begins to wait for a promote, or goes on from what an earlier run has recorded.
+func (c *component) newTurn(p contract.Pointer, now time.Time) *turn {
+	recorded := record.Optional[contract.Turn](c.state, layout.Turn)
+	if recorded != nil && recorded.Pause != nil && recorded.Pause.At.After(now.Add(status.MaxSkew)) {
+		recorded.Pause = nil // whoever was this user for a moment may have written a pause that nobody could end
+	}
+	return &turn{Turn: waves.NewTurn(p.Tuple(), recorded)}
+}
+
 func (t *turn) waitFor(wait reason.Reason, now time.Time) {
 	t.wait = wait
 	if wait.Code != "" && (wait.Code != reason.Spread || !t.heldUp.IsZero()) {
@@ -81,7 +88,7 @@ func (t *turn) waitFor(wait reason.Reason, now time.Time) {
 // pending returns what the heartbeat says of the turn, given what else the component waits for. Once a box has been
 // held up, the time of the promote does not tell whether it is late. So it says that for a while.
 func (t *turn) pending(downloads bool, otherwise reason.Code) reason.Text {
-	if t.wait.Code != "" && !downloads {
+	if t.wait.Code != "" && !downloads && otherwise != reason.Asked {
 		if t.wait.Code != reason.Spread {
 			return t.wait.Text()
 		}
@@ -164,8 +171,8 @@ func (c *component) noteTurn(now time.Time) {
 
 // askInTurn asks root, unless the box has yet to wait.
 func (c *component) askInTurn(ctx context.Context, now time.Time) error {
-	if t := c.turn; t != nil && !c.errand.InVain { // root that has not answered may be at work already
-		if t.wait.Code == "" {
+	if t := c.turn; t != nil {
+		if t.wait.Code == "" && !c.errand.InVain { // then it still has its claim, and root may be at work already
 			t.waitFor(t.Begin(t.situation, c.receipts(ctx), now), now)
 		}
 		if t.wait.Code != "" {

@@ -173,25 +173,44 @@ func TestLastLookBeforeRootIsAsked(t *testing.T) {
 	}
 }
 
+// Root has put a promote off, so fetch will ask again. Then comes a pause, and the store shows the first signature
+// again.
 func TestAPauseSurvivesARestart(t *testing.T) {
-	onBox(t, func(b *testbox) {
-		p := b.inWaves("box-1", key)
-		p.Payload.Rollout.Pause = &contract.Pause{On: true, At: contract.At(time.Now()), By: "ann"}
-		b.sign(p)
-		stop := b.watch()
-		b.passes(5 * time.Second)
-		stop()
-		p.Payload.Rollout.Pause = nil // the store shows the first signature again
-		b.sign(p)
-		b.Fetcher = b.restarted()
-		defer b.watch()()
-		b.passes(5 * time.Second)
-		b.waitsFor(reason.Paused)
-		p.Payload.Rollout.Pause = &contract.Pause{At: contract.At(time.Now()), By: "ann"}
-		b.sign(p)
-		b.passes(5 * time.Second)
-		b.hasAsked()
-	})
+	for name, hasWaves := range map[string]bool{"with waves": true, "without": false} {
+		t.Run(name, func(t *testing.T) {
+			onBox(t, func(b *testbox) {
+				first := b.inWaves("box-1", key)
+				if !hasWaves {
+					first.Payload.Rollout = nil
+				}
+				paused := func(on bool) contract.Pointer {
+					p, rollout := first, first.Rollout()
+					rollout.Pause = &contract.Pause{On: on, At: contract.At(time.Now()), By: "ann"}
+					p.Payload.Rollout = &rollout
+					return p
+				}
+				b.sign(first)
+				stop := b.watch()
+				b.passes(time.Second)
+				b.hasAsked()
+				b.answers(first, outcome.Deferred, "no-space: x", 5)
+				b.sign(paused(true))
+				b.passes(5 * time.Second)
+				stop()
+				b.raised()
+				b.sign(first)
+				b.Fetcher = b.restarted()
+				defer b.watch()()
+				b.passes(5 * time.Minute)
+				if b.raised() || !reason.Text(b.says()).List().Has(reason.Paused) {
+					b.t.Fatalf("it has asked root, or says %q", b.says())
+				}
+				b.sign(paused(false))
+				b.passes(5 * time.Second)
+				b.hasAsked()
+			})
+		})
+	}
 }
 
 func TestAForgedPauseCanBeEnded(t *testing.T) {

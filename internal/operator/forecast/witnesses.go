@@ -22,8 +22,10 @@ func WritesReceipts(r *status.Row) bool {
 type preference int
 
 const (
+	// The others of its group wait until it is up, so none of them can be a witness before it.
+	downInGroup preference = iota
 	// Promoting a release again must not try it on new boxes while those that have failed it could try again.
-	hasFailedIt preference = iota
+	hasFailedIt
 	runsIt
 	fit
 	inGroup // it may have to wait for another box
@@ -39,6 +41,7 @@ type Choice struct {
 	Version contract.Version
 	Seed    contract.Time    // another one gives other boxes
 	Mute    []contract.Label // that have not answered as witnesses
+	Rows    []status.Row     // of all boxes
 }
 
 // Candidates returns those of some boxes that could be witnesses, the best first.
@@ -53,6 +56,12 @@ func (c Choice) Candidates(ctx context.Context, s *repo.Snapshot, boxes []*statu
 		position   uint64
 	}
 	var all []ranked
+	down := map[string]bool{}
+	for i := range c.Rows {
+		if c.Rows[i].OutOfService() {
+			down[c.Rows[i].Label] = true
+		}
+	}
 	setups := map[contract.Channel]contract.Setup{}
 	for _, r := range boxes {
 		label := contract.Label(r.Label)
@@ -65,7 +74,8 @@ func (c Choice) Candidates(ctx context.Context, s *repo.Snapshot, boxes []*statu
 		}
 		all = append(all, ranked{
 			waves.Candidate{Label: label, Key: accepted.Heartbeat, Platform: contract.Platform(r.Platform)},
-			c.preference(r, setups[r.Kind]), contract.Position(math.MaxUint64, label, c.Head.Component, c.Seed)})
+			c.preference(r, setups[r.Kind], down[r.Label]),
+			contract.Position(math.MaxUint64, label, c.Head.Component, c.Seed)})
 	}
 	slices.SortFunc(all, func(a, b ranked) int {
 		return cmp.Or(cmp.Compare(a.preference, b.preference), cmp.Compare(a.position, b.position))
@@ -78,7 +88,7 @@ func (c Choice) Candidates(ctx context.Context, s *repo.Snapshot, boxes []*statu
 	return candidates, nil
 }
 
-func (c Choice) preference(r *status.Row, setup contract.Setup) preference {
+func (c Choice) preference(r *status.Row, setup contract.Setup, down bool) preference {
 	label := contract.Label(r.Label)
 	const window = "SLUICE_WINDOW"
 	last := r.LastEnding()
@@ -87,6 +97,8 @@ func (c Choice) preference(r *status.Row, setup contract.Setup) preference {
 		return absent
 	case slices.Contains(c.Mute, label):
 		return wasMute
+	case down && setup.GroupOf(label) != "":
+		return downInGroup
 	case r.Component != layout.Box && last.Version == c.Version && (status.EndedBadly(last) || r.Verdict().Blames):
 		return hasFailedIt
 	case r.NeedsPerson(), r.Running == "": // a first install says little about an update

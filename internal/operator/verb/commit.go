@@ -107,7 +107,7 @@ func (p *Plan) write(ctx context.Context, step Step, op string) (repo.Head, erro
 		Release: step.upload.Release, Manifest: step.upload.ManifestVersion, Op: op,
 		Spread: step.Spread, Life: p.Rollout.Life, At: p.Rollout.At.Time, Urgent: p.Rollout.Urgent,
 		Policy: step.Policy, Rollout: step.Rollout,
-		Strand: p.Rollout.Strand, Untaken: status.Untaken(step.head.Pointer, p.rows),
+		Strand: p.Rollout.Strand, Untaken: step.unproven || status.Untaken(step.head.Pointer, p.rows),
 	})
 	if head.Component != "" {
 		err = errors.Join(err, step.upload.Keep(ctx, r.Store))

@@ -42,19 +42,23 @@ func rolloutBack(ctx context.Context, s *repo.Snapshot, head repo.Head, to contr
 		return nil, err
 	}
 	is, _, err := s.SetupOf(ctx, head.Payload.History[at])
-	return setupRollout(nil, head, was, is, status.Rolls(was, is), ""), err
+	return setupRollout(nil, head, was, is, withParts(status.PartsFrom(head.Rollout().Changes), status.Rolls(was, is)),
+		""), err
 }
 
 // unfinishedParts returns what the setup of a head changes, if boxes still wait for it. They get that with the next
 // setup, which therefore must not reach them at once.
-func unfinishedParts(ctx context.Context, s *repo.Snapshot, head repo.Head) status.Parts {
+func unfinishedParts(ctx context.Context, s *repo.Snapshot, promoted Setup) status.Parts {
+	head := promoted.Head
 	changes := head.Rollout().Changes
 	if head.Payload.Rollout == nil {
 		return nil
 	}
 	if rows, err := s.Rows(ctx); err == nil {
 		waits := slices.ContainsFunc(rows, func(r status.Row) bool {
-			return r.Follows(head.Target()) && !r.New && r.Running != r.Target && r.State != status.Silent && !r.Held
+			// One that is away finds the waves open when it is back, but must still keep to its group.
+			away := (r.State == status.Silent || r.Held) && promoted.Lines.GroupOf(contract.Label(r.Label)) == ""
+			return r.Follows(head.Target()) && !r.New && r.Running != r.Target && !away
 		})
 		rollout, err := s.Rollout(ctx, head.Pointer, rows)
 		if err == nil && rollout.State == status.RolloutOpen && !waits {
@@ -62,6 +66,26 @@ func unfinishedParts(ctx context.Context, s *repo.Snapshot, head repo.Head) stat
 		}
 	}
 	return status.PartsFrom(changes)
+}
+
+// setupBefore returns the setup that boxes had before that of a head; an empty one if that can't be told.
+func setupBefore(ctx context.Context, s *repo.Snapshot, head repo.Head) contract.Setup {
+	if len(head.Payload.History) == 0 {
+		return nil
+	}
+	setup, _, _ := s.SetupOf(ctx, head.Payload.History[0]) // then any box that runs something may be a witness
+	return setup
+}
+
+// exposedBy returns on which boxes a setup restarts, installs or removes something, if they have one of some earlier
+// ones. Only those boxes can tell whether it works.
+func exposedBy(setup contract.Setup, earlier ...contract.Setup) func(*status.Row) bool {
+	return func(r *status.Row) bool {
+		label := contract.Label(r.Label)
+		return slices.ContainsFunc(earlier, func(was contract.Setup) bool {
+			return len(status.Rolls(contract.Setup{"": was.For(label)}, contract.Setup{"": setup.For(label)})) > 0
+		})
+	}
 }
 
 // withParts returns all that two setups change, one after the other.

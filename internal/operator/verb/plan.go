@@ -46,6 +46,8 @@ type Step struct {
 	head     repo.Head
 	upload   repo.Upload
 	rollback *repo.Rollback // nil for a promote
+	// unproven says that the waves of what it replaces have not all passed. A rollback must not take all boxes there.
+	unproven bool
 }
 
 // A Skip is a pointer that a request leaves as it is.

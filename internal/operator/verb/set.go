@@ -225,18 +225,17 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 	}
 	rows := set.affected(p.rows, before.Head, after)
 	only := set.Scope.Box
-	exposed := func(r *status.Row) bool {
-		label := contract.Label(r.Label)
-		return len(p.parts) == 0 || p.repeats ||
-			len(status.Rolls(contract.Setup{"": before.Lines.For(label)}, contract.Setup{"": after.For(label)})) > 0
+	exposed := exposedBy(after, before.Lines)
+	if len(p.parts) == 0 || p.repeats {
+		exposed = anyBox
 	}
-	unfinished := unfinishedParts(ctx, s, before.Head)
+	unfinished := unfinishedParts(ctx, s, before)
 	if len(unfinished) > 0 {
 		p.parts = withParts(unfinished, p.parts)
 		p.carries = true
 		rows = p.rows
 		only = ""
-		exposed = anyBox
+		exposed = exposedBy(after, setupBefore(ctx, s, before.Head))
 	}
 	step, err := p.propose(ctx, before.Head, rows, exposed,
 		forecast.Request{Upload: upload, Setup: after, Brief: set.Brief})

@@ -76,12 +76,18 @@ type wavePlanner struct {
 	exposed func(*status.Row) bool
 	policy  contract.WavePolicy
 	from    origin
+	mute    []contract.Label // the witnesses that the rollout before has waited for in vain
 }
 
 // addWaves gives a step its policy and its waves. exposed says on which boxes it can break something.
 func (p *Plan) addWaves(ctx context.Context, step *Step, exposed func(*status.Row) bool) error {
 	w := wavePlanner{Plan: p, step: step, exposed: exposed}
 	w.policy, w.from, step.Policy = p.Rollout.policy(step.head, p.snapshot.Trust.Document.Deployment)
+	if len(step.head.Rollout().Waves) > 0 {
+		before, err := p.snapshot.Rollout(ctx, step.head.Pointer, p.rows)
+		step.unproven = err == nil && (before.Wave < before.Waves || before.State == status.RolloutStopped)
+		w.mute = slices.Concat(before.Mute, unanswered(before))
+	}
 	if step.head.Rollout().Paused() {
 		w.warn("the rollout of %s is paused. This promote takes its place, and is not", status.ReleaseName(step.head.Pointer))
 	}
@@ -140,7 +146,7 @@ func (w wavePlanner) plan(ctx context.Context) error {
 	if waves.IsDefault(w.policy) && w.from != typed && w.from != byHalt && boxes < waves.DefaultFrom {
 		return nil
 	}
-	choice := forecast.Choice{Head: w.step.head, Version: w.step.To, Seed: w.At, Mute: w.muteBefore(ctx)}
+	choice := forecast.Choice{Head: w.step.head, Version: w.step.To, Seed: w.At, Mute: w.mute, Rows: w.rows}
 	candidates, err := choice.Candidates(ctx, w.snapshot, followers)
 	if err != nil {
 		return err
@@ -187,15 +193,6 @@ func (w wavePlanner) followers() (followers []*status.Row, unable []string, lost
 		}
 	}
 	return followers, unable, lost
-}
-
-// muteBefore returns the witnesses that the rollout before this one has waited for in vain.
-func (w wavePlanner) muteBefore(ctx context.Context) []contract.Label {
-	if len(w.step.head.Rollout().Waves) == 0 {
-		return nil
-	}
-	before, _ := w.snapshot.Rollout(ctx, w.step.head.Pointer, w.rows) // only a preference depends on it
-	return slices.Concat(before.Mute, unanswered(before))
 }
 
 // unanswered returns the witnesses that a rollout waits for, and that have not begun to bake.

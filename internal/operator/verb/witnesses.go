@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sluice/internal/contract"
+	"sluice/internal/layout"
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
 	"sluice/internal/reason"
@@ -19,15 +20,24 @@ import (
 func replaceWitnesses(ctx context.Context, s *repo.Snapshot, head repo.Head, rollout status.Rollout,
 	gone []contract.Label,
 	rows []status.Row) ([]contract.Wave, error) {
+	exposed := anyBox
+	if head.Component == layout.Box && len(head.Rollout().Changes) > 0 {
+		is, _, err := s.SetupOf(ctx, head.Payload.Current)
+		if err != nil {
+			return nil, err
+		}
+		exposed = exposedBy(is, setupBefore(ctx, s, head))
+	}
 	var followers []*status.Row
 	for i := range rows {
 		r := &rows[i]
 		_, hasBundle := head.Payload.Current.For(contract.Platform(r.Platform))
-		if r.Follows(head.Target()) && r.Running != "" && hasBundle {
+		if r.Follows(head.Target()) && r.Running != "" && hasBundle && exposed(r) {
 			followers = append(followers, r)
 		}
 	}
-	choice := forecast.Choice{Head: head, Version: head.Payload.Current.Version, Seed: head.PromotedAt, Mute: gone}
+	choice := forecast.Choice{Head: head, Version: head.Payload.Current.Version, Seed: head.PromotedAt, Mute: gone,
+		Rows: rows}
 	candidates, err := choice.Candidates(ctx, s, followers)
 	return waves.Replace(head.Rollout().Waves, gone, rollout.Evidence, candidates), err
 }
