@@ -240,3 +240,12 @@ func (r Rollout) Remedy() string {
 	}
 	return ""
 }
+
+// RanBefore reports whether a box has the current release from an earlier promote. Then the waves of this one don't
+// decide whether the release is any good: one box that fails them must not push a rollback past it.
+func RanBefore(p contract.Pointer, rows []Row) bool {
+	target := contract.Target{Component: p.Component, Channel: p.Channel}
+	return slices.ContainsFunc(rows, func(r Row) bool {
+		return r.Follows(target) && r.Running == string(p.Payload.Current.Version) && !r.ended
+	})
+}

@@ -8,7 +8,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
-	"sluice/internal/reason"
+	"sluice/internal/status"
 )
 
 // What an operator said yes to is done, or nothing: others work on the same channel while the
@@ -77,8 +77,9 @@ func TestHaltGoesBackOneRelease(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	one, two, three := w.bundle("1", script("1")), w.bundle("2", script("2")), w.bundle("3", script("3"))
-	w.promote(one)
-	w.promote(two)
+	ago := func(d time.Duration) string { return contract.At(time.Now().Add(-d)).String() }
+	w.promote(one, "-at", ago(2*time.Hour))
+	w.promote(two, "-at", ago(time.Hour)) // its rollout is over, or a second command would go on to guard it
 	w.report(contract.Heartbeat{Label: "honest", Components: map[contract.Component]contract.ComponentStatus{
 		"edge": {Channel: "stable", Running: "2"}}})
 	w.report(contract.Heartbeat{Label: "captured"})
@@ -199,7 +200,7 @@ func TestGuardAgain(t *testing.T) {
 	w.must(verb.Accept(t.Context(), later(w.op), boxes))
 	operator := terminal(t, homes(t), "sluice", "update", "-file", w.bundle("2", script("2")), "-yes", "-halt-after", "1",
 		"-key", w.own()+".key")
-	operator.reads(string(reason.Unseen)) // it waits for the box
+	operator.reads(string(status.Waiting)) // it waits for the box
 	operator.types("\x03")
 	status, out := operator.ends()
 	const again = "sluice rollback edge -halt-after 1"

@@ -17,7 +17,7 @@ import (
 // How many steps a script has. A step takes about four seconds, and as much processor time.
 const (
 	shortScript = 10
-	longScript  = 120
+	longScript  = 250
 )
 
 // number reads a variable of the environment, for which 0 is the same as none.

@@ -73,6 +73,8 @@ var outputs = map[string]string{
 	"trust show -json":    ".payload.families",
 	"update -json":        ".payload.current", // also that of rollback, refresh and set
 	"update -plan":        ".promoted_at .boxes[]",
+	"update -plan wave":   ".wave .witnesses", // in the plan of a promote in waves
+	"update -plan record": ".channel .healthy",
 	"why -json":           ".row .code", // an array of these
 	"console order":       ".args .terminal",
 	"console answer":      ".id .status",

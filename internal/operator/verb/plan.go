@@ -147,13 +147,13 @@ func (p *Plan) useRows(rows []status.Row, err error) error {
 	return nil
 }
 
-// checkGuard returns an error if there is no box to wait for, or too few that could halt a promote.
+// checkGuard returns an error if there is nobody to wait for, or too few that could halt a promote.
 func (p *Plan) checkGuard(proposals ...forecast.Proposal) error {
 	if !p.Rollout.Guard.Follows() || len(proposals) == 0 {
 		return nil
 	}
 	if !slices.ContainsFunc(proposals, func(p forecast.Proposal) bool { return p.Follow() > 0 }) {
-		return fmt.Errorf("there is no box to wait for: %s. Nothing was promoted", proposals[0].WhyNobody())
+		return fmt.Errorf("there is nobody to wait for: %s. Nothing was promoted", proposals[0].WhyNobody())
 	}
 	for _, proposal := range proposals {
 		if err := proposal.CanHalt(p.Rollout.Guard.HaltAfter); err != nil {

@@ -85,11 +85,13 @@ func (p *Plan) addWaves(ctx context.Context, step *Step, exposed func(*status.Ro
 	w.policy, w.from, step.Policy = p.Rollout.policy(step.head, p.snapshot.Trust.Document.Deployment)
 	if len(step.head.Rollout().Waves) > 0 {
 		before, err := p.snapshot.Rollout(ctx, step.head.Pointer, p.rows)
-		step.unproven = err == nil && (before.Wave < before.Waves || before.State == status.RolloutStopped)
+		step.unproven = err == nil && (before.Wave < before.Waves || before.State == status.RolloutStopped) &&
+			!status.RanBefore(step.head.Pointer, p.rows)
 		w.mute = slices.Concat(before.Mute, unanswered(before))
 	}
 	if step.head.Rollout().Paused() {
-		w.warn("the rollout of %s is paused. This promote takes its place, and is not", status.ReleaseName(step.head.Pointer))
+		w.warn("the rollout of %s is paused. This promote takes its place, and is not paused",
+			status.ReleaseName(step.head.Pointer))
 	}
 	if before := step.head.Rollout(); p.carries && len(before.Waves) > 0 && w.from == noWaves &&
 		!p.Rollout.allAtOnce() && p.Rollout.Waves == nil { // what has stopped there must not reach all boxes with this
