@@ -37,6 +37,7 @@ build: ## the programs, into bin/
 pipeline: build ## the component sluice, as a bundle in bin/
 	rm -rf $(OUT)/pipeline $(OUT)/sluice_*_$(PLATFORM).tar.zst
 	install -D -t $(OUT)/pipeline/bin $(PROGRAMS:%=$(OUT)/%) $(OUT)/sluice
+	install -D -t $(OUT)/pipeline/libexec $(OUT)/enter
 	install -D -m 0644 -t $(OUT)/pipeline/units units/sluice-*
 	for d in sysusers.d tmpfiles.d; do install -D -m 0644 -t $(OUT)/pipeline/$$d units/$$d/*; done
 	for p in docs/man/*; do install -D -m 0644 $$p $(OUT)/pipeline/share/man/man$${p##*.}/$${p##*/}; done

@@ -9,9 +9,11 @@ description: |
   let boxes of Sluice use a private bucket
   An HTTPS server in front of a folder or an S3 bucket, for boxes that have no
   credentials for it, or that belong to somebody else.
-recommends: [ca-certificates] # for a store with a public certificate
+recommends:
+  - ca-certificates # for a store with a public certificate
+  - sluice # for `sluice init -door`
 rpm: {buildhost: localhost} # any machine builds the same bytes
-# About its one service, which only runs once somebody has given it settings.
+# About its service, which only runs once somebody has given it settings.
 scripts: {postinstall: bin/packages/installed, preremove: bin/packages/removed}
 contents:
   - {src: "${TREE}/usr", dst: /usr, type: tree, expand: true}

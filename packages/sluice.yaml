@@ -13,7 +13,7 @@ description: |
   build it had and says why.
 recommends: [ca-certificates] # for a store with a public certificate
 rpm: {buildhost: localhost} # any machine builds the same bytes
-# About its one service, which only runs once somebody has given it settings.
+# About its services, which only run once somebody has given them settings or an invitation.
 scripts: {postinstall: bin/packages/installed, preremove: bin/packages/removed}
 contents:
   - {src: "${TREE}/usr", dst: /usr, type: tree, expand: true}

@@ -11,12 +11,14 @@ import (
 	"crypto/x509"
 	"flag"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
+	"sluice/internal/config"
+	"sluice/internal/durable"
 	"sluice/internal/outcome"
+	"sluice/internal/plaintext"
 	"sluice/internal/program"
 	"sluice/internal/server/door"
 	"sluice/internal/server/serve"
@@ -31,6 +33,7 @@ const defaultGrace = 30 * time.Second
 type options struct {
 	serve.Options
 	store, clientCA, domain string
+	renewed, handOver       string
 	poll, grace             time.Duration
 }
 
@@ -38,12 +41,20 @@ func command() *ffcli.Command {
 	set, o := flag.NewFlagSet("sluice-door", flag.ContinueOnError), &options{}
 	set.StringVar(&o.store, "store", "", "`URL` of the store to serve")
 	o.Flags(set, ":8443", "127.0.0.1:9465")
+	set.StringVar(&o.renewed, "renewed", "",
+		"`file` in which a renewed certificate may appear with its key; taken if it ends later than the one in use")
+	set.StringVar(&o.handOver, "hand-over", "",
+		"serve nothing: copy -cert and -tls-key into this `file`, which is the -renewed of a door that runs")
+	program.IgnoreVariable(set, "renewed")
+	program.IgnoreVariable(set, "hand-over")
 	set.StringVar(&o.clientCA, "client-ca", "",
 		"`file` with the authorities that sign client certificates, PEM; read again when it changes; without it only tokens "+
 			"count")
 	set.StringVar(&o.domain, "domain", "", "SPIFFE trust `domain` of client certificates: spiffe://DOMAIN/box/LABEL")
-	set.DurationVar(&o.poll, "poll", 100*time.Millisecond, "how often to read control/serial while a box waits for it")
-	set.DurationVar(&o.grace, "grace", defaultGrace, "how long the door may finish sending bodies after SIGTERM")
+	config.DurationFlag(set, &o.poll, "poll", 100*time.Millisecond,
+		"how often to read control/serial while a box waits for it")
+	config.DurationFlag(set, &o.grace, "grace", defaultGrace,
+		"how long the door may finish sending bodies after SIGTERM")
 	return &ffcli.Command{Name: "sluice-door", ShortHelp: "let boxes use a private bucket",
 		ShortUsage: "sluice-door -store URL -cert FILE -tls-key FILE [flags]", FlagSet: set,
 		LongHelp: "Serves only what a box needs, to boxes that prove who they are with a client certificate or a\n" +
@@ -52,6 +63,9 @@ func command() *ffcli.Command {
 }
 
 func run(ctx context.Context, o *options) error {
+	if o.handOver != "" {
+		return o.HandOver(o.handOver)
+	}
 	if o.store == "" {
 		return outcome.Config("no store given: use -store URL, or set SLUICE_STORE")
 	}
@@ -68,6 +82,9 @@ func run(ctx context.Context, o *options) error {
 	config, err := o.TLS()
 	if err != nil {
 		return err
+	}
+	if o.renewed != "" {
+		serve.WithRenewals(config, o.renewed, program.Log)
 	}
 	d := &door.Door{Store: s, Domain: o.domain, Log: program.Log, Poll: o.poll}
 	if o.clientCA != "" {
@@ -88,12 +105,12 @@ func run(ctx context.Context, o *options) error {
 }
 
 func readPool(file string) (*x509.CertPool, error) {
-	data, err := os.ReadFile(file)
+	data, err := durable.ReadNamed(file, serve.MaxPEM)
 	if err != nil {
 		return nil, err
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(data) {
+	if !pool.AppendCertsFromPEM(plaintext.Clean(data)) {
 		return nil, fmt.Errorf("%q holds no certificate", file)
 	}
 	return pool, nil

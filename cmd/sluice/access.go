@@ -47,6 +47,13 @@ func newSigning(verb string) *access {
 	return a
 }
 
+// newRecording is newAccess for a verb that signs only its entry in the history, and was released without a key.
+func newRecording(verb string) *access {
+	a := newSigning(verb)
+	program.IgnoreVariable(a.set, "key")
+	return a
+}
+
 // yesFlag adds the flag of a verb that asks before it changes anything.
 func (a *access) yesFlag() { a.set.BoolVar(&a.yes, "yes", false, "don't ask") }
 
@@ -80,19 +87,46 @@ func (a *access) repo(ctx context.Context) (*repo.Repo, error) {
 	if err != nil {
 		return nil, err
 	}
+	return a.repoOf(ctx, h)
+}
+
+func (a *access) repoOf(ctx context.Context, h *profile.Home) (*repo.Repo, error) {
 	s, err := openStore(a.storeURL(h))
 	if err != nil {
 		return nil, err
 	}
 	r := repo.NewRepo(h, s)
 	r.Notice = tellOnce()
+	if d := dialogOf(ctx); d != nil {
+		r.Notice = d.notice
+	}
 	r.Cache.Build = program.Version + " " + program.Date
 	r.Cache.Background = program.Later.Go
 	if user, remote := caller(); remote {
 		r.Actor = string(user.Label)
-		r.Scope = repo.Scope{Only: user.Only, NoSetups: user.Role == contract.RoleBuild}
+		r.Scope = repo.ScopeOf(user)
 	}
 	return r, nil
+}
+
+// recorder returns the repo in whose history a verb stands that works without a key; nil without a home.
+func (a *access) recorder(ctx context.Context, h *profile.Home) *repo.Repo {
+	if h == nil {
+		return nil
+	}
+	r, err := a.repoOf(ctx, h)
+	switch {
+	case err != nil:
+	case len(a.keys) == 0 && h.Settings["key"] == "":
+		err = errors.New("that takes a signing key: give it with -key")
+	default:
+		r.Keys, err = a.signingKeys(h)
+	}
+	if err != nil {
+		tell(repo.Unrecorded(err))
+		return nil
+	}
+	return r
 }
 
 // open returns a snapshot for a verb that does not sign, and must understand the newest trust document.
@@ -118,6 +152,19 @@ func (a *access) openToSign(ctx context.Context) (*repo.Snapshot, error) {
 		err = cmp.Or(offerSelfUpdate(ctx, s), err)
 	}
 	return s, err
+}
+
+// openToPromote is openToSign, after the boxes are accepted that have come by invitation. Verbs that take trust away,
+// or stop a rollout, don't do that: the box may be the thief's, and they must not wait.
+func (a *access) openToPromote(ctx context.Context, onlyPlans bool) (*repo.Snapshot, error) {
+	s, err := a.openToSign(ctx)
+	if user, remote := caller(); err != nil || onlyPlans || remote && user.Role != contract.RoleOwner {
+		return s, err
+	}
+	if s, err = verb.Admitted(ctx, s); err != nil {
+		s.Notice(fmt.Sprintf("warning: invited boxes may have to wait: %s", err))
+	}
+	return s, nil
 }
 
 // read is open for a verb that only shows something.

@@ -5,10 +5,13 @@ package main
 import (
 	"context"
 	"flag"
+	"time"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
+	"sluice/internal/config"
 	"sluice/internal/layout"
+	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/store"
 )
@@ -18,7 +21,7 @@ type localBox interface {
 	enroll(ctx context.Context, file string, options enrollOptions) error
 	show(ctx context.Context, options showOptions) error
 	sync(ctx context.Context, operands []string) error
-	hold(ctx context.Context, operands []string) error
+	hold(ctx context.Context, operands []string, length time.Duration) error
 	resume(ctx context.Context, operands []string) error
 	leave(ctx context.Context, options leaveOptions) error
 }
@@ -63,17 +66,25 @@ func enrollBox() *ffcli.Command {
 			"`file` with the authority that signed the store's certificate, if the system does not trust it, PEM"),
 	}
 	return &ffcli.Command{Name: "enroll", ShortHelp: "make this machine a box",
-		ShortUsage: "sluice enroll FILE [-label NAME]\nssh root@BOX sluice enroll - <FILE", FlagSet: set,
-		LongHelp: "FILE is the deployment file, or - to read it from standard input. Installs the component sluice, and " +
-			"what is promoted for boxes of this kind (-channel). Run it again to add what is missing, or to give the box " +
-			"another store, name, kind or token. The files that prove who this box is are kept in /etc/sluice/identity, " +
-			"and so are HTTPS_PROXY, HTTP_PROXY and NO_PROXY.",
+		ShortUsage: "sluice enroll [FILE] [-label NAME]\nsluice invite BOX | ssh root@BOX sluice enroll", FlagSet: set,
+		LongHelp: "FILE has an invitation, or is the deployment file. Without it, enroll asks for the invitation, or reads " +
+			"standard input. Installs the component sluice, and what is promoted for boxes of this kind (-channel). Run it " +
+			"again to add what is missing; with the deployment file, also to give the box another store, name, kind or " +
+			"token. The files that prove who this box is are kept in /etc/sluice/identity, and so are HTTPS_PROXY, " +
+			"HTTP_PROXY and NO_PROXY.",
 		Exec: onBox("enroll", root, func(b localBox) verbFunc {
-			return program.Operand("give one deployment file: sluice enroll FILE", func(ctx context.Context, file string) error {
-				return b.enroll(ctx, file, options)
-			})
+			return func(ctx context.Context, operands []string) error {
+				if len(operands) == 0 {
+					return b.enroll(ctx, "", options)
+				}
+				return program.Operand(giveEntry, func(ctx context.Context, file string) error {
+					return b.enroll(ctx, file, options)
+				})(ctx, operands)
+			}
 		})}
 }
+
+const giveEntry = "give one invitation, or the deployment file: sluice enroll FILE"
 
 type showOptions struct {
 	json, nodes, watch bool
@@ -109,9 +120,19 @@ func syncBox() *ffcli.Command {
 
 func hold() *ffcli.Command {
 	set, root := boxFlags("hold")
+	var length time.Duration
+	config.DurationFlag(set, &length, "for", 0, "end the hold after this `time`, such as 7d; without it, only resume does")
+	program.IgnoreVariable(set, "for")
 	return &ffcli.Command{Name: "hold", ShortHelp: "stop updates and repairs on this box, or of one component",
-		ShortUsage: "sluice hold [COMPONENT]", FlagSet: set,
-		Exec: onBox("hold", root, func(b localBox) verbFunc { return b.hold })}
+		ShortUsage: "sluice hold [COMPONENT] [-for 7d]", FlagSet: set,
+		Exec: onBox("hold", root, func(b localBox) verbFunc {
+			return func(ctx context.Context, operands []string) error {
+				if program.Typed(set, "for") && length <= 0 {
+					return outcome.Usage("-for must be more than 0. Leave it out to hold until 'sluice resume'")
+				}
+				return b.hold(ctx, operands, length)
+			}
+		})}
 }
 
 func resume() *ffcli.Command {

@@ -8,13 +8,9 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"sluice/internal/box/apply"
 	"sluice/internal/box/backup"
@@ -26,7 +22,6 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/migrate"
-	"sluice/internal/operator/profile"
 	"sluice/internal/operator/userfile"
 	"sluice/internal/outcome"
 	"sluice/internal/phrase"
@@ -54,49 +49,6 @@ func openBox(verb string, root layout.Root, operands []string) (localBox, error)
 	return nil, outcome.Config("this is a box of the first format. Its own command is %s/bin/sluice. To convert it, let "+
 		"the operator run 'sluice migrate', and run 'sluice enroll' here with the new deployment file",
 		layout.Root("/").Path(layout.Current, layout.Pipeline))
-}
-
-func (b linuxBox) enroll(ctx context.Context, file string, options enrollOptions) error {
-	read := func() (contract.Deployment, error) { return profile.ReadDeployment(file) }
-	if file == "-" {
-		read = profile.ReceiveDeployment
-	}
-	d, err := read()
-	if err != nil {
-		return err
-	}
-	given := map[string]string{}
-	for name, file := range options.identityFiles {
-		if *file != "" && !userfile.Exists(*file) {
-			return outcome.Usage("there is no file %q, which is to prove who this box is", *file)
-		}
-		if *file != "" {
-			given[name] = *file
-		}
-	}
-	manager := systemd.Of(b.root)
-	defer manager.Close()
-	e := &enroll.Enroller{Root: b.root, Disk: &durable.Disk{}, Manager: manager, Deployment: d, Label: options.label,
-		Channel: options.channel, Prove: given, Log: program.Log, Steps: program.Warnings, Status: program.Status}
-	// A connection that breaks must not kill the run: it could not put the box back.
-	signal.Ignore(unix.SIGPIPE)
-	ctx, stop := signal.NotifyContext(ctx, unix.SIGHUP)
-	defer stop()
-	if err = migrate.ConvertBox(ctx, e); err == nil {
-		err = e.Run(ctx)
-	}
-	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("stopped before it had ended: run it again: %w", err)
-	} else if err != nil {
-		return err
-	}
-	program.Printf("This box is enrolled. See what it does with: sluice box\n")
-	h, err := profile.HomeWith("", d.Enrolment)
-	at, _ := filepath.Abs(file)
-	if file != "-" && (err != nil || h.File() != at) { // an operator needs his own
-		program.Printf("It needs %s only to be enrolled again. The file is a secret: if it is a copy, remove it.\n", file)
-	}
-	return nil
 }
 
 func (b linuxBox) show(ctx context.Context, options showOptions) error {
@@ -257,7 +209,7 @@ func boxState(c enroll.ComponentView) string {
 	case c.Gone && c.Good == "":
 		return "removed"
 	case c.Held:
-		return "held, until `sluice resume`"
+		return "held, " + config.Hold{Until: c.HeldUntil.Time}.String()
 	case c.Needed != "":
 		return fmt.Sprintf("to be removed, when %s is gone", c.Needed)
 	case c.Gone:
@@ -332,61 +284,6 @@ func (b linuxBox) sync(ctx context.Context, args []string) error {
 	return asOwner(errors.Join(append(errs, apply.Restart(ctx, manager, apply.FetchService))...))
 }
 
-func (b linuxBox) hold(_ context.Context, args []string) error {
-	name, err := component(args)
-	if err != nil {
-		return err
-	}
-	path, err := b.holdFile(name)
-	if err != nil {
-		return err
-	}
-	return asOwner((&durable.Disk{}).WriteFile(path, nil, 0o644))
-}
-
-func (b linuxBox) resume(_ context.Context, args []string) error {
-	name, err := component(args)
-	if err != nil {
-		return err
-	}
-	if enroll.Leaving(b.root) {
-		return enroll.ErrLeaving
-	}
-	path, err := b.holdFile(name)
-	if err != nil {
-		return err
-	}
-	disk := &durable.Disk{}
-	errs := []error{disk.Remove(path)}
-	if name == "" { // all of them
-		holds, _ := filepath.Glob(b.root.Path(layout.HoldOf, "*"))
-		for _, path := range holds {
-			program.Printf("%s was held by itself, and is not any more.\n", strings.TrimSuffix(filepath.Base(path), ".hold"))
-			errs = append(errs, disk.Remove(path))
-		}
-	} else if userfile.Exists(b.root.Path(layout.Hold, "")) {
-		program.Eprintf("The whole box is held: nothing begins until 'sluice resume'.\n")
-	}
-	return asOwner(errors.Join(errs...))
-}
-
-// holdFile returns the file that stops updates and repairs of a component; without a name, that of the whole box.
-func (b linuxBox) holdFile(name contract.Component) (string, error) {
-	known, err := enroll.Enrolled(b.root)
-	if len(known) == 0 {
-		return "", asOwner(err)
-	}
-	if name == "" {
-		return b.root.Path(layout.Hold, ""), nil
-	}
-	path := b.root.Path(layout.HoldOf, string(name))
-	_, err = config.LoadComponent(b.root, name)
-	if errors.Is(err, fs.ErrNotExist) && !userfile.Exists(path) { // one that is to be removed can be held, too
-		return "", outcome.Unknown("component", name, known, "sluice box")
-	}
-	return path, nil
-}
-
 func (b linuxBox) leave(ctx context.Context, options leaveOptions) error {
 	manager := systemd.Of(b.root)
 	defer manager.Close()
@@ -415,7 +312,8 @@ func (b linuxBox) leave(ctx context.Context, options leaveOptions) error {
 		return asOwner(err)
 	}
 	program.PrintLines(stays)
-	program.Printf("This machine is no box any more. On the operator's machine, run: sluice forget %s\n", label)
+	program.Printf("This machine is no box any more. Unless another one has its name by now, run on the operator's "+
+		"machine: sluice forget %s\n", label)
 	return nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sluice/internal/contract"
+	"sluice/internal/durable"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/refdiff"
@@ -51,7 +52,7 @@ func readForDelta(name string) ([]byte, error) {
 			return nil, fmt.Errorf("%q is too large: %w", name, err)
 		}
 	}
-	return os.ReadFile(name)
+	return durable.ReadNamed(name, refdiff.MaxInput)
 }
 
 func deltaMake() *ffcli.Command {

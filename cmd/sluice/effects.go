@@ -10,7 +10,6 @@ import (
 	"sluice/internal/operator/forecast"
 	"sluice/internal/phrase"
 	"sluice/internal/reason"
-	"sluice/internal/ui/screen"
 )
 
 // Limits of what a plan prints.
@@ -19,8 +18,8 @@ const (
 	maxUnread = 5 // files in one warning
 )
 
-// showRemovals shows which components leave boxes.
-func showRemovals(page *screen.Page, p forecast.Proposal) {
+// addRemovals says which components leave boxes.
+func (f *facts) addRemovals(p forecast.Proposal) {
 	removals := map[contract.Component]forecast.Effects{}
 	for _, e := range p.Effects {
 		if e.Removes() {
@@ -39,12 +38,12 @@ func showRemovals(page *screen.Page, p forecast.Proposal) {
 		if len(units) > 0 {
 			stops = ", and stops " + unitList(slices.Compact(units))
 		}
-		page.Item("removes", "%s from %s%s; its data stays", c, count(from), stops)
+		f.add("removes", "%s from %s%s; its data stays", c, count(from), stops)
 	}
 }
 
-// showUnits shows what happens to units, and where.
-func showUnits(page *screen.Page, p forecast.Proposal) {
+// addUnits says what happens to units, and where.
+func (f *facts) addUnits(p forecast.Proposal) {
 	quiet := len(p.Effects) > 0 && !slices.ContainsFunc(p.Effects, forecast.Effect.Removes)
 	for _, list := range []struct {
 		name string
@@ -63,15 +62,15 @@ func showUnits(page *screen.Page, p forecast.Proposal) {
 			}
 			return unitList(g.Items)
 		}) {
-			page.Item(list.name, "%s", line)
+			f.add(list.name, "%s", line)
 		}
 	}
 	doubts := p.Effects.Group(func(e forecast.Effect) []string { return e.Unsure })
 	if quiet && len(doubts) == 0 {
-		page.Item("restarts", "nothing")
+		f.add("restarts", "nothing")
 	}
 	for _, line := range describe(doubts, onBoxes) {
-		page.Item("unsure", "%s", line)
+		f.add("unsure", "%s", line)
 	}
 }
 
@@ -100,7 +99,7 @@ func describe(groups []forecast.Group, line func(forecast.Group) string) (lines 
 		lines = append(lines, line(g))
 	}
 	if len(groups) > maxGroups {
-		lines = append(lines, "and more on other boxes: -plan -json lists all")
+		lines = append(lines, "and more on other boxes"+hint(": -plan -json lists all"))
 	}
 	return lines
 }

@@ -4,13 +4,13 @@ import (
 	"encoding"
 	"flag"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
 	"sluice/internal/outcome"
+	"sluice/internal/phrase"
 	"sluice/internal/program"
 )
 
@@ -40,30 +40,25 @@ func appendParsed[T any, P interface {
 	}
 }
 
-// A life is a flag with a duration, which may be in days. It is nil if it is not given.
+// A life is a flag with a duration. It is nil if it is not given.
 type life struct{ *time.Duration }
 
 func (l *life) String() string { return "" }
 
 func (l *life) Set(s string) error {
-	text := s
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 32)
-		if err != nil {
-			return fmt.Errorf("%q is not a number of days", s)
-		}
-		text = fmt.Sprintf("%dh", 24*n)
+	d, err := phrase.ParseDuration(s)
+	if err != nil {
+		return err
 	}
-	d, err := time.ParseDuration(text)
-	if err != nil || d < 0 || d > maxLife {
-		return fmt.Errorf("%q must be a time such as 14d or 36h, of at most %dd", s, maxLife/(24*time.Hour))
+	if d < 0 || d > maxLife {
+		return fmt.Errorf("%q must be a time from 0s to %dd", s, maxLife/phrase.Day)
 	}
 	l.Duration = &d
 	return nil
 }
 
 // maxLife is the longest lifetime of a signed document.
-const maxLife = 20 * 365 * 24 * time.Hour
+const maxLife = 20 * 365 * phrase.Day
 
 // given reports whether somebody has set a flag.
 func given(set *flag.FlagSet, name string) (is bool) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -10,6 +11,8 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/verb"
 	"sluice/internal/program"
+	"sluice/internal/token"
+	"sluice/internal/ui/change"
 )
 
 func forget() *ffcli.Command {
@@ -32,30 +35,27 @@ func forget() *ffcli.Command {
 		if err != nil {
 			return err
 		}
-		var gone []string
-		if plan.User != nil {
-			gone = append(gone, fmt.Sprintf("%s, who is %s at the console", label, plan.User.Role))
-		}
-		if plan.Box {
-			gone = append(gone, fmt.Sprintf("box %s of %s", label, s.Store))
+		gone := strings.Join(forgotten(plan, " of "+s.Store.String()), ", and ")
+		for _, text := range forgetWarnings(plan) {
+			program.Eprintf("warning: %s\n", text)
 		}
 		if out.plan {
-			out.say("To forget: %s\n", strings.Join(gone, ", and "))
+			out.say("To forget: %s\n", gone)
 			return showForgetEffects(out, plan)
 		}
-		if err := confirm(ctx, a.yes, fmt.Sprintf("forget %s?", strings.Join(gone, ", and "))); err != nil {
+		if d := dialogOf(ctx); d != nil {
+			err = d.agree(ctx, forgetCard(plan))
+		} else {
+			err = confirm(ctx, a.yes, fmt.Sprintf("forget %s?", gone))
+		}
+		if err != nil {
 			return err
 		}
 		if err := plan.Commit(ctx); err != nil {
 			return err
 		}
-		if plan.User != nil {
-			out.say("%s can't use the console any more.\n", label)
-		}
-		if plan.Box {
-			out.say("%s is forgotten, and its name is free. No door lets it in. If it reads the store itself, "+
-				"it goes on updating until somebody runs 'sluice leave' there.\n", label)
-		}
+		out.sayLines(forgottenLines(plan))
+		dialogOf(ctx).done(resultOf(append(forgottenLines(plan), leftToDo(plan)...)))
 		return showForgetEffects(out, plan)
 	}
 	return &ffcli.Command{Name: "forget", ShortHelp: "remove a box, so that its name is free again",
@@ -63,21 +63,80 @@ func forget() *ffcli.Command {
 		LongHelp: "For a box that is gone, or stolen. Its keys, its token and its client certificates are no longer\n" +
 			"trusted. A machine that takes its place can be enrolled under the same name. If it has a client\n" +
 			"certificate, run 'sluice token LABEL -allow' first.\n\n" +
-			"Also revokes at once the access of a person or build server to the console.",
+			"Also withdraws an invitation, and revokes at once the access of a person or build server to the console.",
 		Exec: program.Operand("give one box: sluice forget LABEL", run)}
 }
 
-// showForgetEffects says what forgetting leaves for the operator to do.
+// forgotten lists who has the name. where follows that of a box.
+func forgotten(plan *verb.ForgetPlan, where string) (all []string) {
+	if plan.User != nil {
+		all = append(all, fmt.Sprintf("%s, who is %s at the console", plan.Label, plan.User.Role))
+	}
+	if plan.Box {
+		all = append(all, fmt.Sprintf("box %s%s", plan.Label, where))
+	}
+	if plan.Invited {
+		all = append(all, "the invitation "+string(plan.Label))
+	}
+	return all
+}
+
+func forgetWarnings(plan *verb.ForgetPlan) (all []string) {
+	for _, rollout := range plan.Stopped {
+		all = append(all, fmt.Sprintf("%s has failed on %s, which has stopped its rollout. That failure is forgotten too, "+
+			"and the rollout is only paused then", rolloutName(rollout), plan.Label))
+	}
+	return all
+}
+
+// forgottenLines say how things are once a plan is committed.
+func forgottenLines(plan *verb.ForgetPlan) (all []string) {
+	if plan.User != nil && token.ByProvider(*plan.User) {
+		all = append(all, fmt.Sprintf("%s is signed out. They can sign in again until the provider, or the deployment's "+
+			"settings on the console, give them no role.", plan.Label))
+	} else if plan.User != nil {
+		all = append(all, fmt.Sprintf("%s can't use the console any more.", plan.Label))
+	}
+	if plan.Invited {
+		all = append(all, fmt.Sprintf("The invitation %s is withdrawn.", plan.Label))
+	}
+	if plan.Box {
+		all = append(all, fmt.Sprintf("%s is forgotten, and its name is free. No door lets it in. If it reads the store "+
+			"itself, it goes on updating until somebody runs 'sluice leave' there.", plan.Label))
+	}
+	return all
+}
+
+// leftToDo says what forgetting leaves for the operator to do.
+func leftToDo(plan *verb.ForgetPlan) (all []string) {
+	for _, user := range plan.Granted {
+		all = append(all, fmt.Sprintf("%s has granted access to %s, who is %s.", plan.Label, user.Label, user.Role)+
+			hint(" To revoke it: sluice forget "+string(user.Label)))
+	}
+	for _, key := range plan.Secrets {
+		how := hint(fmt.Sprintf("sluice set %s -secret -channel %s", key, plan.Kind))
+		all = append(all, "It could read a secret. Change it: "+cmp.Or(how, key))
+	}
+	return all
+}
+
+func forgetCard(plan *verb.ForgetPlan) change.Card {
+	var all facts
+	for _, line := range forgottenLines(plan) {
+		all.add("afterwards", "%s", line)
+	}
+	return change.Card{Title: "Forget " + strings.Join(forgotten(plan, ""), ", and "),
+		Button: "Forget " + string(plan.Label), Danger: true, Facts: all,
+		Warnings: append(forgetWarnings(plan), leftToDo(plan)...)}
+}
+
 func showForgetEffects(out output, plan *verb.ForgetPlan) error {
+	out.sayLines(leftToDo(plan))
 	granted := []contract.Label{}
 	for _, user := range plan.Granted {
 		granted = append(granted, user.Label)
-		out.say("%s has granted access to %s, who is %s. To revoke it: sluice forget %[2]s\n", plan.Label,
-			user.Label, user.Role)
-	}
-	for _, key := range plan.Secrets {
-		out.say("It could read a secret. Change it: sluice set %s -secret -channel %s\n", key, plan.Kind)
 	}
 	return out.result(map[string]any{"schema": contract.One, "label": plan.Label, "box": plan.Box,
-		"user": plan.User != nil, "secrets": append([]string{}, plan.Secrets...), "granted": granted})
+		"user": plan.User != nil, "invitation": plan.Invited,
+		"secrets": append([]string{}, plan.Secrets...), "granted": granted})
 }

@@ -30,7 +30,7 @@ func formerVerbs() []*ffcli.Command {
 }
 
 func doorToken() *ffcli.Command {
-	a := newAccess("door token")
+	a := newRecording("door token")
 	below := a.set.String("fleet", "", "`name` of the box's fleet, if the store has it below fleets/NAME")
 	revoke := a.set.Bool("revoke", false, "remove the box's token instead; its client certificates stay valid")
 	run := func(ctx context.Context, operand string) error {
@@ -50,6 +50,7 @@ func doorToken() *ffcli.Command {
 			if err != nil {
 				return err
 			}
+			plan.History = a.recorder(ctx, home)
 			return commitToken(ctx, output{}, plan, home)
 		}
 		found, err := token.RevokeInFleet(ctx, s, label, *below)
@@ -57,7 +58,13 @@ func doorToken() *ffcli.Command {
 			err = fmt.Errorf("box %s has no token", label)
 		}
 		verb.KeepTokens(ctx, home, s)
-		return err
+		if err != nil {
+			return err
+		}
+		if history := a.recorder(ctx, home); history != nil {
+			history.Record(ctx, contract.Act{Kind: contract.ActBoxTokenRevoked, Names: []contract.Label{label}})
+		}
+		return nil
 	}
 	return &ffcli.Command{Name: "token", ShortHelp: "make the token of a box, as 'sluice token' does",
 		ShortUsage: "sluice door token LABEL > FILE", FlagSet: a.set,

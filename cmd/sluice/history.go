@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
+	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
@@ -29,11 +31,13 @@ func history() *ffcli.Command {
 	a.set.Var(name{&channel}, "channel", "show only this `channel`")
 	a.set.Var(name{&box}, "box", "show how the last promotes ended on the box with this `name`")
 	asJSON := a.set.Bool("json", false, "print JSON")
-	return &ffcli.Command{Name: "history", ShortHelp: "show who promoted what, and what came of it",
+	return &ffcli.Command{Name: "history", ShortHelp: "show who did what, and what came of it",
 		ShortUsage: "sluice history [COMPONENT] [-channel NAME] [-box LABEL] [-json]", FlagSet: a.set,
 		LongHelp: "The newest stands last. What was rolled back stays in the list. Each channel keeps its last 50 " +
 			"changes, and a box tells how its last ten promotes of each component ended. DOWNLOAD is what a box " +
-			"has downloaded for it: of several, the median.",
+			"has downloaded for it: of several, the median.\n\n" +
+			"Among the promotes stand the other acts: who let whom in, accepted or forgot a box, paused a rollout. With " +
+			"COMPONENT or -channel, only those about that.",
 		Exec: func(ctx context.Context, args []string) error {
 			c, err := component(args)
 			if err != nil {
@@ -43,22 +47,25 @@ func history() *ffcli.Command {
 			if err != nil {
 				return err
 			}
-			page := resultPage()
+			page := screen.On(os.Stdout)
 			now := time.Now()
 			var found any
+			acts := []status.Act{}
 			n := 0
 			if box == "" {
 				changes, herr := verb.History(ctx, snapshot, c, channel)
-				page.Heading("What was promoted")
-				timeline(page, changesTable(changes, setups.Changes(ctx, snapshot, changes), now))
-				found, n, err = changes, len(changes), herr
+				if len(changes) == 0 && herr != nil {
+					return herr
+				}
+				acts = actsAbout(ctx, snapshot, c, channel)
+				page.Table(changesTable(changes, setups.Changes(ctx, snapshot, changes), acts, now))
+				found, n, err = changes, len(changes)+len(acts), herr
 			} else {
 				endings, berr := verb.BoxHistory(ctx, snapshot, box)
 				endings = slices.DeleteFunc(endings, func(e status.BoxChange) bool {
 					return c != "" && e.Component != c || channel != "" && e.Channel != channel
 				})
-				page.Heading("How promotes ended on " + string(box))
-				timeline(page, endingsTable(endings, now))
+				page.Table(endingsTable(endings, now))
 				found, n, err = endings, len(endings), berr
 			}
 			switch {
@@ -66,28 +73,32 @@ func history() *ffcli.Command {
 				return err
 			case *asJSON:
 				return errors.Join(err, program.PrintJSON(contract.EncodeJSON(map[string]any{"schema": contract.One,
-					"history": found})))
+					"history": found, "acts": acts})))
 			case n == 0:
 				tell("Nothing was promoted there yet.")
 				return nil
 			}
-			return errors.Join(err, showResult(page))
+			return errors.Join(err, page.Print(os.Stdout))
 		}}
 }
 
-// timeline shows a table whose last row is the newest. A browser shows the top first, and a terminal the end.
-func timeline(page *screen.Page, t screen.Table) {
-	if page.Browser {
-		slices.Reverse(t.Rows)
+// actsAbout returns the acts that concern a component and a channel. The promotes are worth showing without them.
+func actsAbout(ctx context.Context, s *repo.Snapshot, c contract.Component, ch contract.Channel) []status.Act {
+	acts, err := verb.Acts(ctx, s)
+	if err != nil {
+		s.Notice(fmt.Sprintf("warning: only promotes are shown, because the other acts can't be read: %s", err))
 	}
-	page.Table(t)
+	return slices.DeleteFunc(acts, func(act status.Act) bool { return !act.About(c, ch) })
 }
 
-// changesTable shows changes. setups has what those of component box have changed.
-func changesTable(changes []status.Change, setups map[int][]string, now time.Time) screen.Table {
+// changesTable shows changes, and acts among them. setups has what those of component box have changed.
+func changesTable(changes []status.Change, setups map[int][]string, acts []status.Act, now time.Time) screen.Table {
 	t := screen.Table{Most: noteLines, Columns: []screen.Column{{Title: "WHEN"}, {Title: "COMPONENT"}, {Title: "CHANNEL"},
 		{Title: "RELEASE"}, {Title: "BY", Gives: true}, {Title: "BOXES", Toned: true}, download}}
 	for i, c := range changes {
+		for ; len(acts) > 0 && acts[0].At.Before(c.At.Time); acts = acts[1:] {
+			t.Rows = append(t.Rows, actRow(acts[0], now))
+		}
 		release := versions(cmp.Or(c.From, c.To), c.To)
 		if len(setups[i]) > 0 { // its version says nothing to anybody
 			release = "setup"
@@ -110,7 +121,16 @@ func changesTable(changes []status.Change, setups map[int][]string, now time.Tim
 		}
 		t.Rows = append(t.Rows, row)
 	}
+	for _, act := range acts {
+		t.Rows = append(t.Rows, actRow(act, now))
+	}
 	return t
+}
+
+// actRow has the sentence as a note: in a column, it would make all rows as wide.
+func actRow(act status.Act, now time.Time) screen.Row {
+	return screen.Row{Cells: []string{phrase.When(act.At.Time, now), string(act.Component), string(act.Channel),
+		string(act.Version), act.By, "", ""}, Notes: []string{act.Describe()}}
 }
 
 // endingTones are the colours of how a promote ended.

@@ -27,6 +27,14 @@ var changes = []status.Change{
 		By: "bob@desk", At: before(time.Hour), Took: 12},
 }
 
+var acts = []status.Act{
+	{At: before(20 * 24 * time.Hour), By: "ann@laptop", Kind: contract.ActUserLetIn, Names: []contract.Label{"bob"},
+		Role: contract.RoleOwner},
+	{At: before(150 * time.Minute), By: "bob", Kind: contract.ActPaused, Component: "hello", Channel: "stable",
+		Version: "1.5.0"},
+	{At: before(time.Minute), By: "bob", Kind: contract.ActBoxForgotten, Names: []contract.Label{"shop-3"}},
+}
+
 var endings = []status.BoxChange{
 	ending("sluice", "0.9.2", 12*24*time.Hour, outcome.Applied, ""),
 	ending("hello", "1.5.0", 3*time.Hour, outcome.RolledBack, crash),

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"sluice/internal/contract"
+	"sluice/internal/operator/authority"
 	"sluice/internal/operator/keyfile"
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/setups"
@@ -43,15 +43,20 @@ func initialize() *ffcli.Command {
 		"`URL` of the store as boxes see it, if it is different, such as https://door.example.com")
 	f.set.StringVar(&f.components, "components", "",
 		"what boxes follow: `component=channel,…`. Later, 'sluice set' changes it")
+	f.doorFlags()
 	f.restoreFlag()
 	f.planFlag(f.set)
 	f.jsonFlag(f.set)
 	return &ffcli.Command{Name: "init", ShortHelp: "begin a deployment: its keys, and the file that boxes need",
-		ShortUsage: "sluice init -store URL [-components hello=stable] [-o FILE]", FlagSet: f.set,
+		ShortUsage: "sluice init -store URL [-components hello=stable] [-o FILE]\n" +
+			"  sluice init -door HOST[:PORT] [-door-files DIR]",
+		FlagSet: f.set,
 		LongHelp: "Makes two keys. One signs from day to day. The other can only decide who signs: print it, and keep\n" +
 			"it where nobody steals or loses it together with the first. At a terminal it asks what is not given, and it\n" +
 			"promotes the programs that every box needs. Run init again to change the deployment file, or after the keys\n" +
-			"have changed. On another machine, use 'sluice join' instead.",
+			"have changed. On another machine, use 'sluice join' instead.\n\n" +
+			"With -door, root makes this server the door of the deployment, with a certificate of the deployment's own\n" +
+			"authority. It needs the package sluice-door. A new deployment's store is then " + usualStore + " by default.",
 		Exec: program.Alone(f.run)}
 }
 
@@ -64,9 +69,18 @@ func (f *initFlags) run(ctx context.Context) error {
 	if err := cmp.Or(keyfile.OutsideSource(f.copyTo), nameable(f.copyTo)); f.copyTo != "" && err != nil {
 		return err
 	}
+	if err := f.checkDoorFlags(); err != nil {
+		return err
+	}
 	request, err := f.wanted(ctx)
 	if err != nil {
 		return err
+	}
+	var door localDoor
+	if f.doorHere() {
+		if door, request.DoorFiles, err = planLocalDoor(ctx, request); err != nil {
+			return err
+		}
 	}
 	plan, err := request.Plan(ctx)
 	if err != nil {
@@ -76,7 +90,7 @@ func (f *initFlags) run(ctx context.Context) error {
 		return err
 	}
 	if f.plan {
-		return f.showPlan(plan)
+		return f.showPlan(plan, door)
 	}
 	result, err := plan.Commit(ctx, terminalProgress{})
 	if result.RecoveryFile != "" {
@@ -86,12 +100,21 @@ func (f *initFlags) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if result.Replaced {
+		return f.showReplaced(plan.Store, result)
+	}
 	if f.copyTo != "" {
 		if err := whole(ctx, f.copyTo, 0o600, all(result.Home.Deployment.Encode())); err != nil {
 			return err
 		}
 	}
-	return f.showResult(plan.Store, result)
+	if door != nil {
+		if err := door.Commit(ctx, result.Authority); err != nil {
+			return err
+		}
+	}
+	f.showDoor(plan, door)
+	return f.showResult(plan, result)
 }
 
 // wanted makes the request of the flags, of the home's settings, and of what the person at the terminal says.
@@ -108,12 +131,19 @@ func (f *initFlags) wanted(ctx context.Context) (request verb.Init, err error) {
 		request.KeyFile = cmp.Or(request.KeyFile, h.Settings["key"])
 		warnUnused(f.set, "for a deployment that has its keys", "recovery")
 	}
-	if url == "" && !f.plan && term.IsTerminal(int(os.Stdin.Fd())) {
+	open := openStore
+	switch {
+	case url != "":
+	case f.doorHere() && request.Home == nil:
+		request.StoreFolder = usualStore
+		url = "file://" + usualStore
+		open = store.Open // which does not mind that the folder is missing
+	case !f.plan && term.IsTerminal(int(os.Stdin.Fd())):
 		if err := interview(ctx, &url, &components); err != nil {
 			return request, err
 		}
 	}
-	if request.Store, err = openStore(url); err != nil {
+	if request.Store, err = open(url); err != nil {
 		return request, err
 	}
 	request.Bootstrap.Follow, err = parseComponents(components)
@@ -138,32 +168,42 @@ func (f *initFlags) knownHome() (*profile.Home, error) {
 	return h, nil
 }
 
-func (f *initFlags) showPlan(plan *verb.InitPlan) error {
+func (f *initFlags) showPlan(plan *verb.InitPlan, door localDoor) error {
 	if plan.Home == nil {
 		f.say("To begin: deployment %q in %s, with new keys.\n", plan.Name, plan.Store)
 	} else {
 		f.say("To bring up to date: %s.\n", plan.Home.File())
 	}
 	f.say("Boxes read %s.\n", plan.Deployment.Store)
-	return f.result(map[string]any{"schema": contract.One, "store": plan.Store.String(),
-		"box_store": plan.Deployment.Store, "new": plan.Home == nil})
+	f.showDoorPlan(plan, door)
+	return f.result(withDoor(map[string]any{"schema": contract.One, "store": plan.Store.String(),
+		"box_store": plan.Deployment.Store, "new": plan.Home == nil}, plan))
 }
 
-func (f *initFlags) showResult(s store.Store, result verb.InitResult) error {
-	file := cmp.Or(f.copyTo, result.Home.File())
-	line, note := enrolment(result.Home.Deployment, file)
+func (f *initFlags) showResult(plan *verb.InitPlan, result verb.InitResult) error {
+	s, file := plan.Store, cmp.Or(f.copyTo, result.Home.File())
 	f.say("%s is ready. Boxes follow %s. To change that, use 'sluice set'.\n\n", s, setups.Followed(result.Setup))
 	if !result.HasPipeline {
 		f.say("No machine can become a box yet: this command came without the programs that boxes need.\n" +
 			"Install the package sluice here, and run 'sluice update sluice'.\n\n")
 	}
+	document := initDocument(s, file, result)
+	if result.Authority != nil {
+		f.showInvitation(result)
+		document["ca_file"] = result.Home.Path(authority.CertificateFile)
+	} else {
+		f.showEnrolment(result.Home.Deployment, file)
+	}
+	f.say("%s is a secret: whoever has it can report as a box that you don't know yet.\n", file)
+	return f.result(withDoor(document, plan))
+}
+
+func (f *initFlags) showEnrolment(d contract.Deployment, file string) {
+	line, note := enrolment(d, file)
 	f.say("To make a machine a box, install sluice there and run:\n\n    %s\n\n", line)
 	if note != "" {
 		f.say("%s\n", note)
 	}
-	f.say("%s is a secret: whoever has it can report as a box that you don't know yet.\n", file)
-	return f.result(map[string]any{"schema": contract.One, "store": s.String(), "deployment_file": file,
-		"key_file": result.KeyFile, "recovery_file": result.RecoveryFile, "can_enroll": result.HasPipeline})
 }
 
 // interview asks for what `sluice init` needs, and makes the folder of a store.
@@ -192,7 +232,7 @@ func interview(ctx context.Context, url, components *string) error {
 	return err
 }
 
-// usualStore is the folder for whoever only tries Sluice out, on one machine.
+// usualStore is the folder for whoever tries Sluice out on one machine, or has a door before it.
 const usualStore = "/srv/sluice"
 
 // enrolment returns the command that makes a machine a box, and what there is to know of it. The file is a
@@ -211,7 +251,7 @@ func enrolment(d contract.Deployment, file string) (line, note string) {
 
 // belongs returns an error if a file is the deployment file of another deployment.
 func belongs(file string, d contract.Deployment) error {
-	if there, err := profile.ReadDeployment(file); err == nil && !bytes.Equal(there.Enrolment, d.Enrolment) {
+	if there, err := profile.ReadDeployment(file); err == nil && !profile.SameDeployment(there, d) {
 		return outcome.Usage("%q is the file of another deployment, in %s: choose another name, with -o", file, there.Store)
 	}
 	return nil

@@ -24,6 +24,7 @@ type restoreDocument struct {
 	LostSetups     []contract.Channel      `json:"lost_setups"`
 	LostTrust      []int                   `json:"lost_trust_documents"`
 	LostTokens     bool                    `json:"lost_tokens"`
+	LostBoxes      []contract.Label        `json:"lost_boxes"`
 }
 
 type missingBundleDocument struct {
@@ -40,7 +41,7 @@ func (f *initFlags) restoreFlag() {
 
 // runRestore is `sluice init -restore`.
 func (f *initFlags) runRestore(ctx context.Context) error {
-	for _, name := range []string{"box-store", "components", "fleet", "o", "recovery"} {
+	for _, name := range []string{"box-store", "components", "door", "door-files", "fleet", "o", "recovery"} {
 		if program.Typed(f.set, name) {
 			return outcome.Usage("-restore puts back what there was: leave out -%s, and run 'sluice init' with it "+
 				"afterwards", name)
@@ -76,7 +77,7 @@ func (f *initFlags) runRestore(ctx context.Context) error {
 	document := restoreDocument{Schema: contract.One, Store: s.String(), Written: !f.plan && plan.Objects() > 0,
 		Objects: plan.Objects(), TrustDocument: plan.Trust, AcceptedBoxes: plan.Boxes, Pointers: plan.Pointers,
 		LostPointers: plan.LostPointers, LostSetups: plan.LostSetups, LostTrust: plan.LostTrust,
-		LostTokens: plan.LostTokens}
+		LostTokens: plan.LostTokens, LostBoxes: plan.LostBoxes}
 	for _, bundle := range plan.MissingBundles {
 		document.MissingBundles = append(document.MissingBundles, missingBundleDocument(bundle))
 	}
@@ -127,6 +128,10 @@ func (f *initFlags) showLosses(plan *verb.RestorePlan) {
 			"them can't follow: run this on a machine that joined earlier, too. Otherwise that box must leave,\n"+
 			"and be enrolled with a new deployment file.\n",
 			plan.LostTrust)
+	}
+	if len(plan.LostBoxes) > 0 {
+		f.say("\nThe enrolment key was replaced, so this machine can't restore the boxes that nobody has accepted:\n"+
+			"%v. Run 'sluice join' with the new deployment file, and then this again.\n", plan.LostBoxes)
 	}
 	if plan.LostTokens {
 		f.say("\nThis machine has no copy of the door's tokens. Run this on the machine that made them, too, or\n" +

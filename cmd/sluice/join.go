@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	neturl "net/url"
-	"os"
 	"path"
 	"strings"
 	"time"
@@ -17,13 +16,16 @@ import (
 
 	"sluice/internal/consoleapi"
 	"sluice/internal/contract"
+	"sluice/internal/durable"
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/rotate"
 	"sluice/internal/operator/userfile"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
+	"sluice/internal/plaintext"
 	"sluice/internal/program"
 	"sluice/internal/proxy"
+	"sluice/internal/store"
 	"sluice/internal/token"
 )
 
@@ -66,6 +68,11 @@ func (f *joinFlags) joinByFile(ctx context.Context, file string) error {
 		return err
 	}
 	request := verb.Join{Deployment: d, Name: f.deployment, KeyFile: f.keyFile}
+	if h, err := request.HomeWithOtherKey(); err != nil {
+		return err
+	} else if h != nil {
+		return f.takeEnrolment(ctx, request, h)
+	}
 	if err := request.Check(); err != nil {
 		return err
 	}
@@ -82,6 +89,28 @@ func (f *joinFlags) joinByFile(ctx context.Context, file string) error {
 	if !joined.Trusted() {
 		f.say("Your key, %s, is not trusted yet. Ask a colleague to add its .pub with 'sluice trust add'.\n", joined.KeyID)
 	}
+	if joined.Replaced {
+		program.Eprintf("warning: %s.\n", profile.ErrEnrolmentReplaced)
+	}
+	return f.printJoined(s, joined)
+}
+
+// takeEnrolment is `sluice join` on a machine that has joined, with a file that has a new enrolment key.
+func (f *joinFlags) takeEnrolment(ctx context.Context, request verb.Join, h *profile.Home) error {
+	warnUnused(f.set, "on a machine that has joined", "key")
+	s, err := openStore(f.storeURL(h))
+	if err != nil {
+		return err
+	}
+	joined, err := request.TakeEnrolment(ctx, h, s)
+	if err != nil {
+		return err
+	}
+	f.say("%s has the new enrolment key now.\n", h.File())
+	return f.printJoined(s, joined)
+}
+
+func (f *joinFlags) printJoined(s store.Store, joined verb.JoinResult) error {
 	return f.result(map[string]any{"schema": contract.One, "store": s.String(), "key_file": joined.KeyFile,
 		"key_id": joined.KeyID, "trusted": joined.Trusted()})
 }
@@ -97,20 +126,21 @@ func (f *joinFlags) joinConsole(ctx context.Context, address string) error {
 	}
 	var ca []byte
 	if f.caFile != "" {
-		if ca, err = os.ReadFile(f.caFile); err != nil {
+		if ca, err = durable.ReadNamed(f.caFile, profile.MaxCA); err != nil {
 			return outcome.Config("-ca: %w", err)
 		}
 	}
 	var given []byte
 	if f.tokenFile != "" {
-		given, err = os.ReadFile(f.tokenFile)
+		given, err = durable.ReadNamed(f.tokenFile, contract.MaxSecret)
 	} else {
 		given, err = readSecret(ctx, "Your token", maxToken)
 	}
 	if err != nil {
 		return err
 	}
-	seat.Token, seat.CA = strings.TrimSpace(string(given)), ca
+	ca = plaintext.Clean(ca)
+	seat.Token, seat.CA = strings.TrimSpace(string(plaintext.Clean(given))), ca
 	if !token.Form(seat.Token) {
 		return outcome.Guide("this is no token: give the line that 'sluice token NAME' has printed")
 	}

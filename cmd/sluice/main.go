@@ -64,7 +64,7 @@ var takesComponent = map[string]bool{"update": true, "rollback": true, "refresh"
 // the place of one.
 func groups() []program.Group {
 	return []program.Group{
-		{Name: "start", Verbs: []*ffcli.Command{initialize(), join(), enrollBox()}},
+		{Name: "start", Verbs: []*ffcli.Command{initialize(), join(), invite(), enrollBox()}},
 		{Name: "release", Verbs: []*ffcli.Command{pack(), update(), rollback(), setVerb(), pause(), continueVerb(),
 			refresh()}},
 		{Name: "look", Verbs: []*ffcli.Command{statusVerb(), why(), history()}},

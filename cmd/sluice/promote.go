@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/operator/forecast"
@@ -48,8 +49,8 @@ func newPromoteFlags(command string) *promoteFlags {
 	f.set.BoolVar(&f.rollout.Strand, "strand", false, strandHelp)
 	f.set.BoolVar(&f.rollout.Guard.Wait, "wait", false, "follow the boxes until all have finished; exit 1 if one failed")
 	f.set.BoolVar(&f.waitJSON, "wait-json", false, "as -wait, and print as JSON how it has ended")
-	f.set.DurationVar(&f.rollout.Guard.Timeout, "timeout", defaultWait, "how long -wait and -halt-after follow the "+
-		"boxes; unless it is given, they also wait for waves, and -halt-after for the spread")
+	config.DurationFlag(f.set, &f.rollout.Guard.Timeout, "timeout", defaultWait, "how long -wait and -halt-after "+
+		"follow the boxes; unless it is given, they also wait for waves, and -halt-after for the spread")
 	return f
 }
 
@@ -71,8 +72,8 @@ func (f *promoteFlags) haltFlag(least int, help string) {
 // newReleaseFlags adds the flags of a verb that promotes something new.
 func (f *promoteFlags) newReleaseFlags() {
 	f.set.Var(&f.life, "expires", expiresHelp)
-	f.set.DurationVar(&f.spread, "spread", 0, "boxes begin one after the other, within this time; 0s: all at once; "+
-		"default: 30s for each box after the first, at most 5m")
+	config.DurationFlag(f.set, &f.spread, "spread", 0, "boxes begin one after the other, within this time; "+
+		"0s: all at once; default: 30s for each box after the first, at most 5m")
 	f.set.BoolVar(&f.plan, "plan", false, "only say what would change and restart, and which box would begin when")
 	f.set.Var(name{&f.rollout.At}, "at", "promote with this `time`, which -plan printed")
 	f.haltFlag(0, "follow the boxes, and roll back once `N` accepted ones have failed; it implies waves")
@@ -103,9 +104,8 @@ func (f *promoteFlags) say(format string, args ...any) {
 	output{json: f.json || f.waitJSON}.say(format, args...)
 }
 
-// carryOut shows a plan, commits it once the person at the terminal has agreed, and follows the boxes. question says
-// what is asked of the plan's proposals.
-func (f *promoteFlags) carryOut(ctx context.Context, plan *verb.Plan, question func([]forecast.Proposal) string) error {
+// carryOut shows a plan, commits it once the person at the terminal has agreed, and follows the boxes.
+func (f *promoteFlags) carryOut(ctx context.Context, plan *verb.Plan, words wording) error {
 	defer plan.Close()
 	if err := f.showSkips(plan.Skips); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (f *promoteFlags) carryOut(ctx context.Context, plan *verb.Plan, question f
 		return f.showPlan(plan)
 	}
 	if len(plan.Steps) > 0 {
-		if err := f.agree(ctx, plan, question(plan.Proposals())); err != nil {
+		if err := f.agree(ctx, plan, words); err != nil {
 			return err
 		}
 	}
@@ -122,10 +122,11 @@ func (f *promoteFlags) carryOut(ctx context.Context, plan *verb.Plan, question f
 	if err != nil && len(result.Promoted) == 0 {
 		return err
 	}
+	dialogOf(ctx).done(planResult(plan, result))
 	for _, head := range result.Promoted {
 		err = errors.Join(err, f.showPromoted(head.Pointer))
 	}
-	return errors.Join(err, f.follow(ctx, result, plan.Rollout))
+	return errors.Join(err, f.follow(ctx, plan, result))
 }
 
 // showSkips says what stays as it is. A script that reads JSON gets the pointer, as it did when that was promoted.
@@ -144,20 +145,28 @@ func (f *promoteFlags) showPromoted(p contract.Pointer) error {
 	if f.json {
 		return program.PrintJSON(p.Encode())
 	}
-	if p.Component == layout.Box {
-		f.say("The setup is promoted for boxes on channel %s, as version %s.\n", p.Channel, p.Payload.Current.Version)
-	} else {
-		f.say("%s is %s on %s.\n", p.Component, p.Payload.Current.Version, p.Channel)
-	}
-	if at := p.Payload.ExpiresAt; !at.IsZero() {
-		f.say("It expires at %s, unless you refresh it.\n", at.Format(time.RFC3339))
-	}
-	if len(p.Rollout().Waves) > 0 {
-		f.say("%s\n", wavesPromoted(p))
-	} else if p.Payload.Spread > 0 {
-		f.say("All boxes begin within %s.\n", phrase.Exact(time.Duration(p.Payload.Spread)))
+	for _, line := range promotedLines(p) {
+		f.say("%s\n", line)
 	}
 	return nil
+}
+
+// promotedLines say what is promoted now, and how it goes on.
+func promotedLines(p contract.Pointer) []string {
+	version := p.Payload.Current.Version
+	lines := []string{fmt.Sprintf("%s is %s on %s.", p.Component, version, p.Channel)}
+	if p.Component == layout.Box {
+		lines[0] = fmt.Sprintf("The setup is promoted for boxes on channel %s, as version %s.", p.Channel, version)
+	}
+	if at := p.Payload.ExpiresAt; !at.IsZero() {
+		lines = append(lines, fmt.Sprintf("It expires at %s, unless you refresh it.", at.Format(time.RFC3339)))
+	}
+	if len(p.Rollout().Waves) > 0 {
+		lines = append(lines, wavesPromoted(p))
+	} else if p.Payload.Spread > 0 {
+		lines = append(lines, fmt.Sprintf("All boxes begin within %s.", phrase.Exact(time.Duration(p.Payload.Spread))))
+	}
+	return lines
 }
 
 // showPlan prints what would happen, and when.
@@ -190,7 +199,10 @@ func (f *promoteFlags) showPlan(plan *verb.Plan) error {
 }
 
 // agree shows what is to change, and asks whether it may. With -yes it shows only the warnings.
-func (f *promoteFlags) agree(ctx context.Context, plan *verb.Plan, question string) error {
+func (f *promoteFlags) agree(ctx context.Context, plan *verb.Plan, words wording) error {
+	if d := dialogOf(ctx); d != nil {
+		return d.agree(ctx, planCard(plan, words, time.Now()))
+	}
 	if f.yes {
 		for _, p := range plan.Proposals() {
 			warnOf(p)
@@ -204,7 +216,7 @@ func (f *promoteFlags) agree(ctx context.Context, plan *verb.Plan, question stri
 	if err := page.Print(os.Stderr); err != nil {
 		return err
 	}
-	return confirm(ctx, false, question)
+	return confirm(ctx, false, words.question(plan.Proposals()))
 }
 
 // promoteQuestion returns what update and set ask.

@@ -34,29 +34,48 @@ func warnOf(p forecast.Proposal) {
 
 // showProposal shows what a promote changes, whom it reaches, and what restarts there.
 func showProposal(page *screen.Page, p forecast.Proposal, rollout verb.Rollout, now time.Time) {
+	if len(p.Changes) > 0 {
+		page.Line(screen.Strong, "For boxes on channel %s:", p.Channel)
+	} else {
+		page.Line(screen.Strong, "%s", proposalTitle(p))
+	}
+	for _, change := range p.Changes {
+		page.Line(screen.Plain, "  %s", change)
+	}
+	for _, fact := range proposalFacts(p, rollout, now) {
+		for _, line := range fact.Lines {
+			page.Item(fact.Name, "%s", line)
+		}
+	}
+	for _, text := range allWarnings(p) {
+		page.Item("warning", "%s", text)
+	}
+}
+
+func proposalTitle(p forecast.Proposal) string {
 	switch {
 	case len(p.Changes) > 0:
-		page.Line(screen.Strong, "For boxes on channel %s:", p.Channel)
-		for _, change := range p.Changes {
-			page.Line(screen.Plain, "  %s", change)
-		}
+		return fmt.Sprintf("The setup of boxes on channel %s", p.Channel)
 	case p.From == "":
-		page.Line(screen.Strong, "%s on %s: %s, the first there", p.Component, p.Channel, p.To)
+		return fmt.Sprintf("%s on %s: %s, the first there", p.Component, p.Channel, p.To)
 	case p.From == p.To:
-		page.Line(screen.Strong, "%s on %s: %s again", p.Component, p.Channel, p.To)
-	default:
-		page.Line(screen.Strong, "%s on %s: %s → %s", p.Component, p.Channel, p.From, p.To)
+		return fmt.Sprintf("%s on %s: %s again", p.Component, p.Channel, p.To)
 	}
+	return fmt.Sprintf("%s on %s: %s → %s", p.Component, p.Channel, p.From, p.To)
+}
+
+// proposalFacts say whom a promote reaches, what restarts there, and when.
+func proposalFacts(p forecast.Proposal, rollout verb.Rollout, now time.Time) (all facts) {
 	if p.Source != nil {
-		page.Item("so far", "%s", soFar(*p.Source))
+		all.add("so far", "%s", soFar(*p.Source))
 	}
-	page.Item("reaches", "%s", reaches(p))
+	all.add("reaches", "%s", reaches(p))
 	for _, apart := range []struct {
 		name string
 		rows []status.Row
 	}{{"held", p.Held}, {"too old", p.Old}, {"no bundle", p.Without}} {
 		if len(apart.rows) > 0 {
-			page.Item(apart.name, "%s", names(apart.rows))
+			all.add(apart.name, "%s", names(apart.rows))
 		}
 	}
 	if len(p.Silent) > 0 {
@@ -64,26 +83,25 @@ func showProposal(page *screen.Page, p forecast.Proposal, rollout verb.Rollout, 
 		if len(p.Silent) == 1 {
 			text += ", last seen " + p.Silent[0].Seen(now)
 		}
-		page.Item("silent", "%s", text)
+		all.add("silent", "%s", text)
 	}
 	if len(p.Readers) > 0 {
-		page.Item("readers", "%s", boxes(p.Readers, maxReaders))
+		all.add("readers", "%s", boxes(p.Readers, maxReaders))
 	}
-	showRemovals(page, p)
-	showUnits(page, p)
+	all.addRemovals(p)
+	all.addUnits(p)
 	if p.Data != nil {
-		page.Item("data", "%s", dataOf(p, now))
+		all.add("data", "%s", dataOf(p, now))
 	}
 	if len(p.Reaches) > 0 {
-		page.Item("begins", "%s", begins(p, rollout))
+		all.add("begins", "%s", begins(p, rollout))
 	}
-	showWaves(page, p)
+	all.addWaves(p)
+	all.addGroups(p)
 	if rollout.Life != nil && *rollout.Life > 0 {
-		page.Item("expires", "after %s, unless you refresh it", phrase.Exact(*rollout.Life))
+		all.add("expires", "after %s, unless you refresh it", phrase.Exact(*rollout.Life))
 	}
-	for _, text := range allWarnings(p) {
-		page.Item("warning", "%s", text)
-	}
+	return all
 }
 
 // soFar says what has come of a release on the channel that it is taken from.
@@ -107,7 +125,7 @@ func soFar(record status.Record) string {
 func dataOf(p forecast.Proposal, now time.Time) string {
 	text, then := fmt.Sprintf("stays as %s has written it, so %s must be able to read that", p.From, p.To), ""
 	if len(p.Data.Boxes) > 0 {
-		then = ": -with-data puts that back, too"
+		then = hint(": -with-data puts that back, too")
 	}
 	if p.Data.Returns {
 		text = fmt.Sprintf("goes back to what %s had, and what was written since then is put aside", p.To)
@@ -134,6 +152,9 @@ func reaches(p forecast.Proposal) string {
 		return boxes(labels(p.Reaches), maxNamed)
 	case p.Follow() > 0:
 		return "no box for now"
+	case len(p.Followed) == 0:
+		return fmt.Sprintf("nobody: no box follows %s", p.Component) +
+			hint(fmt.Sprintf(". To change that: sluice set %s=%s", p.Component, p.Channel))
 	}
 	return "nobody: " + p.WhyNobody()
 }
@@ -173,6 +194,9 @@ func schedule(page *screen.Page, slots []forecast.Slot, at contract.Time) {
 	t := screen.Table{Columns: []screen.Column{{Title: "BOX", Gives: true}, {Title: "WAVE"}, {Title: "BEGINS"}}}
 	for _, s := range slots {
 		wave, begins := "", s.At.Local().Format("15:04:05 MST")
+		if s.At.Sub(at.Time) >= 12*time.Hour {
+			begins = s.At.Local().Format("Jan 2 ") + begins
+		}
 		if s.Wave > 0 {
 			wave = strconv.Itoa(s.Wave)
 		}

@@ -29,7 +29,7 @@ func refresh() *ffcli.Command {
 		if request.Component, err = component(operands); err != nil {
 			return err
 		}
-		s, err := a.openToSign(ctx)
+		s, err := a.openToPromote(ctx, out.plan)
 		if err != nil {
 			return err
 		}

@@ -66,11 +66,9 @@ func ignoresVariable(t *testing.T, words []string, name string) {
 		if onCommandLine {
 			args = append(args, "-"+name+"=true")
 		}
-		if err := program.Run(t.Context(), tree, args, io.Discard); err != nil {
-			t.Fatal(err)
-		}
-		if got := verb.FlagSet.Lookup(name).Value.String(); got == "true" != onCommandLine {
-			t.Errorf("%q: it is %q", args, got)
+		refused := program.Run(t.Context(), tree, args, io.Discard) // by a flag that takes no such value
+		if got := verb.FlagSet.Lookup(name).Value.String(); (got == "true" || refused != nil) != onCommandLine {
+			t.Errorf("%q: it is %q: %v", args, got, refused)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
+	"sluice/internal/token"
 	"sluice/internal/ui/consolejob"
 	"sluice/test/golden"
 )
@@ -66,14 +67,21 @@ func TestConsoleChoosesTheDeployment(t *testing.T) {
 // Whoever has a token that ends soon hears it in time.
 func TestTokenEnds(t *testing.T) {
 	now := time.Now()
+	user := contract.Token{Label: "ann", Role: contract.RoleViewer}
 	warning := func(left time.Duration) string {
-		user := contract.Token{Until: contract.At(now.Add(left))}
+		user.Until = contract.At(now.Add(left))
 		return tokenEnding(consolejob.Job{User: user, URL: "https://console.example.com/shops"}, now)
 	}
 	if early := warning(30 * 24 * time.Hour); early != "" {
 		t.Errorf("a month before: %q", early)
 	}
 	golden.Verbatim(t, warning(48*time.Hour))
+	user.Role = contract.RoleOwner
+	golden.Verbatim(t, warning(48*time.Hour))
+	user = contract.Token{Label: token.AddressName("ann@example.com"), By: token.Provider}
+	if needless := warning(time.Hour); needless != "" {
+		t.Errorf("after single sign-on: %q", needless)
+	}
 }
 
 // find returns the flags of a verb.

@@ -43,7 +43,7 @@ func rollback() *ffcli.Command {
 		if err != nil {
 			return err
 		}
-		return f.carryOut(ctx, plan, rollbackQuestion(s.Store))
+		return f.carryOut(ctx, plan, rollbackWording(s.Store))
 	}
 	return &ffcli.Command{Name: "rollback", ShortHelp: "go back to an earlier release",
 		ShortUsage: "sluice rollback [COMPONENT [-to VERSION]] [-with-data] [-channel stable] [-now] [-plan] [-wait]\n" +

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -257,10 +256,10 @@ var screens = map[string]func(p *screen.Page){
 	}),
 	"wait-end": rolling(5*time.Minute, well),
 	"history": func(p *screen.Page) {
-		timeline(p, changesTable(changes, map[int][]string{5: {"hello.PORT: 8080 → 8081",
-			"shop-7: hello: stable → canary"}}, moment))
+		p.Table(changesTable(changes, map[int][]string{5: {"hello.PORT: 8080 → 8081",
+			"shop-7: hello: stable → canary"}}, acts, moment))
 	},
-	"history-box": func(p *screen.Page) { timeline(p, endingsTable(endings, moment)) },
+	"history-box": func(p *screen.Page) { p.Table(endingsTable(endings, moment)) },
 	"help": func(p *screen.Page) {
 		var text strings.Builder
 		_ = program.Run(context.Background(), root(), []string{"help"}, &text) // it returns flag.ErrHelp
@@ -340,21 +339,16 @@ func TestPlanHasAZone(t *testing.T) {
 	}
 }
 
-// So is what browsers get of some of them.
+// So is what `sluice status -html` writes.
 func TestPages(t *testing.T) {
-	t.Setenv("CONSOLE_FOR", `{"label":"ann","role":"owner"}`)
 	for name, show := range screens {
-		if !strings.HasPrefix(name, "status-") && !strings.HasPrefix(name, "why") && !strings.HasPrefix(name, "history") {
+		if !strings.HasPrefix(name, "status-") {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
 			p := &screen.Page{Window: screen.Window{Browser: true}}
 			show(p)
-			var received screen.Document // as a console does
-			if err := json.Unmarshal(contract.EncodeJSON(p.Document), &received); err != nil {
-				t.Fatal(err)
-			}
-			body := received.HTML()
+			body := p.Document.HTML()
 			golden.File(t, filepath.Join("testdata", "pages", name+".html"), fmt.Sprintf(frame, "shops", body, "now"))
 		})
 	}

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"sluice/internal/consoleapi"
@@ -17,8 +16,8 @@ import (
 	"sluice/internal/phrase"
 	"sluice/internal/program"
 	"sluice/internal/status"
+	"sluice/internal/token"
 	"sluice/internal/ui/consolejob"
-	"sluice/internal/ui/screen"
 )
 
 // This file is the side of the command that a console runs for its users.
@@ -53,27 +52,14 @@ func (c command) permitted(run verbFunc) verbFunc {
 		if err := job.Report(consolejob.Event{Kind: consolejob.Accepted}); err != nil {
 			return err
 		}
+		if job.Purpose == consolejob.Change {
+			return runDialog(ctx, job, run, operands)
+		}
 		if text := tokenEnding(*job, time.Now()); text != "" && job.Purpose != consolejob.Page { // which users share
 			tell(text)
 		}
 		return run(ctx, operands)
 	}
-}
-
-// resultPage returns an empty page for what a verb shows.
-func resultPage() *screen.Page {
-	if consoleJob().ShowsPage() {
-		return &screen.Page{Window: screen.Window{Browser: true}}
-	}
-	return screen.On(os.Stdout)
-}
-
-// showResult hands a resultPage to its reader.
-func showResult(page *screen.Page) error {
-	if page.Browser {
-		return consoleJob().Report(consolejob.Event{Kind: consolejob.Shown, Page: page.Document})
-	}
-	return page.Print(os.Stdout)
 }
 
 // reportQuestion tells a console that the command waits for an answer, until done is called. If the console has gone,
@@ -104,28 +90,16 @@ func uploaded(file string) bool {
 	return err == nil && st.Mode().IsRegular() && filepath.Base(file) == file
 }
 
-// offers returns the commands for a target that the user who looks at a page may run.
-func offers(t contract.Target, all ...screen.Do) (allowed []screen.Do) {
-	user, remote := caller()
-	for _, do := range all {
-		policy, known := verb.Policies[do.Args[0]]
-		if !known {
-			policy, known = verb.Policies[strings.Join(do.Args, " ")]
-		}
-		if remote && known && user.Role.Includes(policy.Role) &&
-			(policy.Role == contract.RoleOwner || len(user.Only) == 0 || slices.Contains(user.Only, t)) {
-			allowed = append(allowed, do)
-		}
-	}
-	return allowed
-}
-
 // tokenEnding warns a user whose token ends soon, who would otherwise notice it when they have to
 // halt a bad release.
 func tokenEnding(job consolejob.Job, now time.Time) string {
-	if job.User.Until.Sub(now) > status.ExpiryWarning {
+	if job.User.Until.Sub(now) > status.ExpiryWarning || token.ByProvider(job.User) {
 		return ""
 	}
-	return fmt.Sprintf("Your token ends %s. Get a new one from another owner, or on the console's machine, and run "+
-		"'sluice join %s'", phrase.When(job.User.Until.Time, now), job.URL)
+	how := "Get a new one from an owner"
+	if job.User.Role == contract.RoleOwner {
+		how = fmt.Sprintf("Make a new one with 'sluice token %s -role owner'", job.User.Label)
+	}
+	return fmt.Sprintf("Your token ends %s. %s, and run 'sluice join %s'", phrase.When(job.User.Until.Time, now), how,
+		job.URL)
 }

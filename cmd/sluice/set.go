@@ -2,19 +2,14 @@ package main
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
-	"sluice/internal/layout"
-	"sluice/internal/operator/setups"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
-	"sluice/internal/ui/screen"
 )
 
 // setFlags are those of `sluice set`.
@@ -66,7 +61,7 @@ func (f *setFlags) run(ctx context.Context, operands []string) error {
 		request.Lines = nil
 		request.Secret = &verb.Secret{Name: operands[0], Read: read}
 	}
-	s, err := f.openToSign(ctx)
+	s, err := f.openToPromote(ctx, f.plan)
 	if err != nil {
 		return err
 	}
@@ -74,7 +69,7 @@ func (f *setFlags) run(ctx context.Context, operands []string) error {
 	if err != nil {
 		return err
 	}
-	return f.carryOut(ctx, plan, promoteQuestion(s.Store))
+	return f.carryOut(ctx, plan, promoteWording(s.Store))
 }
 
 // show prints what is promoted, for all boxes of a channel or for one.
@@ -100,14 +95,6 @@ func (f *setFlags) show(ctx context.Context, scope verb.SetupScope) error {
 		}
 		return f.result(map[string]any{"schema": contract.One, "channel": channel, "setup": sections})
 	}
-	if page := resultPage(); page.Browser {
-		kinds, err := setups.Kinds(ctx, s)
-		if err != nil {
-			return err
-		}
-		showSetupPage(page, channel, setup, kinds)
-		return showResult(page)
-	}
 	switch text := strings.TrimSpace(string(setup.Lines())); {
 	case text != "":
 		program.PrintLines(strings.Split(text, "\n"))
@@ -117,55 +104,4 @@ func (f *setFlags) show(ctx context.Context, scope verb.SetupScope) error {
 		program.Eprintf("Boxes that follow channel %s of component box run nothing but Sluice.\n", channel)
 	}
 	return nil
-}
-
-// showSetupPage shows a setup to a browser, where each line can be changed.
-func showSetupPage(p *screen.Page, channel contract.Channel, setup contract.Setup, kinds []contract.Channel) {
-	p.Line(screen.Strong, "What boxes of channel %s run", channel)
-	for _, label := range slices.Sorted(maps.Keys(setup)) {
-		if len(setup[label]) == 0 {
-			continue
-		}
-		if label != "" {
-			p.Heading("Only " + string(label))
-		}
-		t := screen.Table{Columns: []screen.Column{{Title: "NAME"}, {Title: "VALUE"}}}
-		for _, key := range slices.Sorted(maps.Keys(setup[label])) {
-			row, value := screen.Row{Cells: []string{key, ""}}, setup[label][key]
-			if contract.SecretOf(value) != "" {
-				value = "a secret"
-			} else {
-				row.Do = offerEdit(channel, label, key+"=", value)
-			}
-			if len(row.Do) == 0 {
-				row.Cells[1] = value
-			}
-			t.Rows = append(t.Rows, row)
-		}
-		p.Table(t)
-	}
-	if add := offerEdit(channel, "", "", ""); len(add) > 0 {
-		p.Heading("Add a line, as in hello=stable or hello.PORT=8081")
-		p.Do(add...)
-	}
-	if len(kinds) > 1 {
-		p.Heading("Other kinds of boxes")
-		t := screen.Table{Columns: []screen.Column{{Title: "CHANNEL"}}}
-		for _, kind := range kinds {
-			if kind != channel {
-				t.Rows = append(t.Rows, screen.Row{Cells: []string{string(kind)}, Link: "set?channel=" + string(kind)})
-			}
-		}
-		p.Table(t)
-	}
-}
-
-// offerEdit offers to change a line of the setup.
-func offerEdit(channel contract.Channel, label contract.Label, line, now string) []screen.Do {
-	t := contract.Target{Component: layout.Box, Channel: channel}
-	args := aimed(t, "set")
-	if label != "" {
-		args = append(args, "-box", string(label))
-	}
-	return offers(t, screen.Do{Text: "Set", Args: append(args, line), Edit: true, Now: now})
 }

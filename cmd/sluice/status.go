@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
@@ -107,14 +108,17 @@ func (f *statusFlags) print(view statusView, err error) error {
 			document["rollouts"] = view.Rollouts
 		}
 		err = program.PrintJSON(contract.EncodeJSON(document))
-		for _, line := range view.Expiries {
+		if view.Unjudged != nil {
+			tell(view.Unjudged.Error())
+		}
+		for _, line := range slices.Concat(view.Expiries, view.Tries) {
 			tell(line)
 		}
 		return err
 	}
-	page := resultPage()
+	page := screen.On(os.Stdout)
 	view.show(page)
-	return showResult(page)
+	return page.Print(os.Stdout)
 }
 
 // follow shows the boxes until it is stopped. A store that is away may answer the next time.

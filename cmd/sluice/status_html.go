@@ -75,7 +75,7 @@ func (f *statusFlags) publish(ctx context.Context, r *repo.Repo, request verb.St
 		}
 		p := &screen.Page{Window: screen.Window{Browser: true}}
 		view.show(p)
-		body := p.Document.StaticHTML()
+		body := p.Document.HTML()
 		return write("index.html", fmt.Appendf(nil, frame, html.EscapeString(filepath.Base(r.Home.Dir)), body,
 			view.now.UTC().Format(time.RFC1123)))
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/operator/verb"
 	"sluice/internal/status"
@@ -84,14 +83,9 @@ func (v statusView) browser(p *screen.Page, troubles [][]status.Row, rest []stat
 		section(p, "Releases", streamTable(v.Streams, v.now, v.PastDays, true))
 		if len(rest) <= few {
 			section(p, "Boxes", boxTable(apart(rest), v.Rows, v.now))
-		} else {
-			p.Lead("status?all=true", "All boxes")
 		}
 	}
 	v.remarks(p)
-	if slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.New }) {
-		p.Do(offers(contract.Target{}, screen.Do{Text: "Accept new boxes", Args: []string{"trust", "accept"}})...)
-	}
 }
 
 // section adds a table, if something stands in it.
@@ -107,7 +101,10 @@ func section(p *screen.Page, title string, t screen.Table) {
 }
 
 func (v statusView) remarks(p *screen.Page) {
-	for _, line := range slices.Concat(v.Advice, v.Expiries) {
+	if v.Unjudged != nil {
+		p.Line(screen.Bad, "%s", v.Unjudged)
+	}
+	for _, line := range slices.Concat(v.Advice, v.Expiries, v.Tries) {
 		p.Line(screen.Plain, "%s", line)
 	}
 }

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
@@ -12,9 +15,10 @@ import (
 	"sluice/internal/operator/verb"
 	"sluice/internal/program"
 	"sluice/internal/status"
+	"sluice/internal/ui/change"
 )
 
-// steerFlags are those of `sluice pause` and `sluice continue`. Neither asks: each undoes the other.
+// steerFlags are those of `sluice pause` and `sluice continue`. Neither asks: each undoes the other, but for -now.
 type steerFlags struct {
 	*access
 	output
@@ -25,8 +29,9 @@ func newSteerFlags(command string, action verb.SteerAction) *steerFlags {
 	f := &steerFlags{access: newSigning(command), request: verb.Steer{Action: action}}
 	f.set.Var(name{&f.request.Channel}, "channel", "`name` of the channel; default: stable")
 	f.set.BoolVar(&f.request.Strand, "strand", false, "sign even if some boxes of the channel are too old to read it")
-	f.set.BoolVar(&f.json, "json", false, "print the result as JSON")
-	f.set.BoolVar(&f.plan, "plan", false, "only say what would change")
+	f.jsonFlag(f.set)
+	f.planFlag(f.set)
+	f.set.Bool("yes", false, "has no effect: nothing is asked")
 	return f
 }
 
@@ -45,7 +50,7 @@ func continueVerb() *ffcli.Command {
 	now := f.set.Bool("now", false, "skip the waves that are left, the spread and the windows; groups keep their order")
 	program.IgnoreVariable(f.set, "now") // it is exported for promotes, and here it would overrule a failure
 	return &ffcli.Command{Name: "continue", ShortHelp: "go on with a rollout that is paused or stalled",
-		ShortUsage: "sluice continue [COMPONENT] [-channel stable] [-now] [-plan]", FlagSet: f.set,
+		ShortUsage: "sluice continue [COMPONENT [-now]] [-channel stable] [-plan]", FlagSet: f.set,
 		LongHelp: "Ends a pause, and replaces the witnesses that do not answer. A rollout that has stopped because\n" +
 			"witnesses failed goes on only with -now. Without COMPONENT it is for all rollouts of the channel.",
 		Exec: func(ctx context.Context, operands []string) error {
@@ -82,20 +87,36 @@ func (f *steerFlags) run(ctx context.Context, operands []string) (err error) {
 		return err
 	}
 	steps := plan.Steps
+	if d := dialogOf(ctx); d != nil && len(steps) > 0 {
+		if err := d.agree(ctx, f.card(steps)); err != nil {
+			return err
+		}
+	}
 	if !f.plan {
 		steps, err = plan.Commit(ctx)
 	}
 	all := []steered{}
+	var lines []string
+	var taken []contract.Target
 	for _, step := range plan.Unchanged {
-		f.say("Nothing changes for %s: %s.\n", rolloutName(step.Rollout), unchangedBecause(step))
+		lines = append(lines, fmt.Sprintf("Nothing changes for %s: %s.", rolloutName(step.Rollout), unchangedBecause(step)))
+		lines = append(lines, f.groupWaits(step)...)
 		all = append(all, steeredOf(step, false))
 	}
+	unchanged := len(lines)
 	for _, step := range steps {
-		f.showStep(step)
+		lines = slices.Concat(lines, f.stepLines(step), f.groupWaits(step))
+		taken = append(taken, step.Rollout.Target())
 		all = append(all, steeredOf(step, true))
 	}
 	if len(all) == 0 && err == nil {
-		f.say("Nothing changes: no rollout is under way on channel %s.\n", request.Channel)
+		lines = append(lines, fmt.Sprintf("Nothing changes: no rollout is under way on channel %s.", request.Channel))
+	}
+	f.sayLines(lines)
+	if err == nil || len(taken) > 0 {
+		result := resultOf(slices.Concat(lines[unchanged:], lines[:unchanged])) // what has happened comes first
+		result.Promoted = taken
+		dialogOf(ctx).done(result)
 	}
 	return errors.Join(err, f.result(map[string]any{"schema": contract.One, "steered": all}))
 }
@@ -116,26 +137,83 @@ func steeredOf(step verb.SteerStep, changed bool) steered {
 		Changed: changed, Waiting: list(step.Waiting), Replaced: list(step.Replaced), Chosen: list(step.Chosen)}
 }
 
-func (f *steerFlags) showStep(step verb.SteerStep) {
-	verbs := map[verb.SteerAction][2]string{
-		verb.Pause:     {"Paused", "To pause"},
-		verb.Continue:  {"Continued", "To continue"},
-		verb.SkipWaves: {"Continued without waves", "To continue without waves"},
-	}[f.request.Action]
-	did := verbs[0]
-	if f.plan {
-		did = verbs[1]
-	}
-	f.say("%s: %s.\n", did, rolloutName(step.Rollout))
+// steerWords are the words for each action.
+var steerWords = map[verb.SteerAction]struct{ done, planned, button, effect string }{
+	verb.Pause: {"Paused", "To pause", "Pause",
+		"no more boxes begin. Those that have begun finish, and those that have the release keep it"},
+	verb.Continue: {"Continued", "To continue", "Continue",
+		"boxes begin again, each when it is its turn"},
+	verb.SkipWaves: {"Continued without waves", "To continue without waves", "Skip the waves of",
+		"all boxes that are left begin at once, whatever their waves and windows. Groups keep their order"},
+}
+
+// stepFacts say whom a step is about.
+func stepFacts(step verb.SteerStep) (all facts) {
 	if len(step.Waiting) > 0 {
-		f.say("Yet to begin: %s\n", boxes(step.Waiting, maxNamed))
+		all.add("yet to begin", "%s", boxes(step.Waiting, maxNamed))
 	}
 	if len(step.Replaced) > 0 {
-		f.say("No longer a witness: %s\n", status.Some(step.Replaced))
+		all.add("no longer a witness", "%s", status.Some(step.Replaced))
 	}
 	if len(step.Chosen) > 0 {
-		f.say("New witness: %s\n", status.Some(step.Chosen))
+		all.add("new witness", "%s", status.Some(step.Chosen))
 	}
+	return all
+}
+
+// stepWarnings say which failure a step overrules.
+func stepWarnings(step verb.SteerStep) []string {
+	if step.Rollout.State != status.RolloutStopped {
+		return nil
+	}
+	return []string{fmt.Sprintf("It was %s.", step.Rollout.Describe(time.Now()))}
+}
+
+func (f *steerFlags) stepLines(step verb.SteerStep) []string {
+	did := steerWords[f.request.Action].done
+	if f.plan {
+		did = steerWords[f.request.Action].planned
+	}
+	lines := append([]string{fmt.Sprintf("%s: %s.", did, rolloutName(step.Rollout))}, stepWarnings(step)...)
+	for _, fact := range stepFacts(step) {
+		lines = append(lines, strings.ToUpper(fact.Name[:1])+fact.Name[1:]+": "+strings.Join(fact.Lines, "; "))
+	}
+	return lines
+}
+
+func (f *steerFlags) card(steps []verb.SteerStep) change.Card {
+	words := steerWords[f.request.Action]
+	card := change.Card{Danger: f.request.Action == verb.SkipWaves}
+	var rollouts []string
+	var all facts
+	all.add("changes", "%s", words.effect)
+	for _, step := range steps {
+		rollouts = append(rollouts, rolloutName(step.Rollout))
+		if len(steps) > 1 {
+			all.add("rollout", "%s", rolloutName(step.Rollout))
+		}
+		all = append(all, stepFacts(step)...)
+		card.Warnings = slices.Concat(card.Warnings, stepWarnings(step), f.groupWaits(step))
+	}
+	card.Facts = all
+	card.Title = words.button + " " + strings.Join(rollouts, ", ")
+	card.Button = card.Title
+	if len(steps) > 1 {
+		card.Button = fmt.Sprintf("%s %d rollouts", words.button, len(steps))
+	}
+	return card
+}
+
+// groupWaits names the boxes that go on waiting, whatever `sluice continue` does.
+func (f *steerFlags) groupWaits(step verb.SteerStep) (lines []string) {
+	if f.request.Action == verb.Pause || len(step.InGroups) == 0 {
+		return nil
+	}
+	for _, same := range status.Troubles(step.InGroups) {
+		lines = append(lines, fmt.Sprintf("%s: %s", names(same), same[0].Note()))
+	}
+	return append(lines, "Groups keep their order."+
+		hint(" To take a dead member out: sluice set "+contract.GroupKey+"= -box LABEL"))
 }
 
 func rolloutName(r status.Rollout) string { return status.PromoteName(r.Target(), string(r.Version)) }

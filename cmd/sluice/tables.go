@@ -2,15 +2,12 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
 
-	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/verb"
 	"sluice/internal/phrase"
 	"sluice/internal/status"
 	"sluice/internal/ui/screen"
@@ -45,8 +42,7 @@ func boxTable(groups [][]status.Row, all []status.Row, now time.Time) screen.Tab
 		for _, r := range rows {
 			channels[r.Channel] = true
 			row := screen.Row{Tone: tones[r.Verdict().Health], Cells: []string{boxName(r), r.Component, r.Channel,
-				versions(r.Running, r.Target), string(r.State), r.Seen(now), downloaded(r.Downloaded), ""},
-				Link: screen.Ask("why", r.Label)}
+				versions(r.Running, r.Target), string(r.State), r.Seen(now), downloaded(r.Downloaded), ""}}
 			if note := r.Note(); note != "" {
 				row.Notes = []string{note}
 			}
@@ -58,8 +54,6 @@ func boxTable(groups [][]status.Row, all []status.Row, now time.Time) screen.Tab
 			if together {
 				row.Cells[6] = ""
 				row.Cells[0], row.Cells[5], row.Notes = fmt.Sprint(len(rows), " boxes"), "", append(row.Notes, names(rows))
-				row.Link = screen.Ask("status", slices.DeleteFunc([]string{r.Component, r.Channel, r.Running, string(r.State),
-					string(r.Code())}, func(word string) bool { return word == "" })...)
 			}
 			if t.Rows = append(t.Rows, row); together {
 				break
@@ -93,23 +87,13 @@ func rollTable(streams []status.Stream) screen.Table {
 			continue
 		}
 		row := screen.Row{Tone: screen.Busy, Done: s.Tally.Done, Of: len(s.Tally.Rows),
-			Cells: []string{status.PromoteName(s.Target, string(s.Release)), s.Tally.String(), ""},
-			Link:  screen.Ask("status", string(s.Component), string(s.Channel)),
-			Do:    offers(s.Target, screen.Do{Text: "Halt", Args: aimed(s.Target, "rollback", string(s.Component))})}
+			Cells: []string{status.PromoteName(s.Target, string(s.Release)), s.Tally.String(), ""}}
 		if s.Left > 0 {
 			row.Cells[2] = "about " + phrase.Short(s.Left)
 		}
 		t.Rows = append(t.Rows, row)
 	}
 	return t
-}
-
-// aimed is a command for a channel.
-func aimed(t contract.Target, args ...string) []string {
-	if t.Channel != verb.DefaultChannel {
-		args = append(args, "-channel", string(t.Channel))
-	}
-	return args
 }
 
 // streamTable shows what is promoted, and how many boxes run it. drawn says that there are charts, whose text has the
@@ -119,18 +103,12 @@ func streamTable(streams []status.Stream, now time.Time, past int, drawn bool) s
 	t := screen.Table{Past: title, Columns: []screen.Column{
 		{Title: "COMPONENT", Gives: true}, {Title: "CHANNEL", Gives: true}, {Title: "RELEASE", Gives: true},
 		{Title: "SINCE"}, {Title: "BOXES", Gives: true}}}
-	stable := map[contract.Component]contract.Version{}
-	for _, s := range streams {
-		if s.Channel == verb.DefaultChannel {
-			stable[s.Component] = s.Release
-		}
-	}
 	for _, s := range streams {
 		if s.Component == layout.Box {
 			continue
 		}
 		row := screen.Row{Cells: []string{string(s.Component), string(s.Channel), string(s.Release),
-			phrase.When(s.Since, now), ""}, Link: screen.Ask("history", string(s.Component))}
+			phrase.When(s.Since, now), ""}}
 		var run []string
 		chart := &screen.Chart{}
 		for _, v := range s.Versions {
@@ -140,7 +118,6 @@ func streamTable(streams []status.Stream, now time.Time, past int, drawn bool) s
 				if v.Name != "" {
 					layer.Text = fmt.Sprintf("%s on %s", humanize.Comma(int64(v.Boxes)), v.Name)
 				}
-				layer.Link = screen.Ask("status", string(s.Component), string(s.Channel), v.Name)
 				run = append(run, layer.Text)
 			}
 			chart.Layers = append(chart.Layers, layer)
@@ -156,13 +133,6 @@ func streamTable(streams []status.Stream, now time.Time, past int, drawn bool) s
 		default:
 			row.Cells[4] = phrase.Some(run, maxNamed)
 		}
-		if to := stable[s.Component]; to != "" && to != s.Release {
-			row.Do = offers(contract.Target{Component: s.Component, Channel: verb.DefaultChannel},
-				screen.Do{Text: "Promote to " + string(verb.DefaultChannel),
-					Args: []string{"update", string(s.Component), "-from", string(s.Channel)}})
-		}
-		row.Do = append(row.Do, offers(s.Target, screen.Do{Text: "Roll back",
-			Args: aimed(s.Target, "rollback", string(s.Component))})...)
 		t.Rows = append(t.Rows, row)
 	}
 	return t

@@ -63,7 +63,9 @@ func pipedInput() io.Reader {
 // input.
 func readSecret(ctx context.Context, name string, limit int) (text []byte, err error) {
 	in := int(os.Stdin.Fd())
-	if !term.IsTerminal(in) {
+	if d := dialogOf(ctx); d != nil {
+		text, err = d.secret(ctx)
+	} else if !term.IsTerminal(in) {
 		text, err = io.ReadAll(pipedInput())
 	} else {
 		state, serr := term.GetState(in)

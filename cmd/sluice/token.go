@@ -25,10 +25,11 @@ type tokenFlags struct {
 	*access
 	output
 	request verb.Token
+	expires life
 }
 
 func tokenVerb() *ffcli.Command {
-	f := &tokenFlags{access: newAccess("token")}
+	f := &tokenFlags{access: newRecording("token")}
 	f.set.Var(name{&f.request.Fleet}, "fleet", "`name` of the box's fleet, if the store has it below fleets/NAME")
 	f.set.BoolVar(&f.request.Deny, "deny", false,
 		"turn the box away instead: a door accepts neither its token nor its client certificates")
@@ -37,16 +38,19 @@ func tokenVerb() *ffcli.Command {
 	f.set.Var(name{&f.request.Role}, "role", "`role` of a person or build server at a console: viewer, build or owner")
 	f.set.Func("only", "what a build server may promote, and nothing else: `COMPONENT@CHANNEL`; repeat it for more",
 		appendParsed(&f.request.Only))
+	f.set.Var(&f.expires, "expires", "`time` after which the token of a person or build server ends; default: 30d")
+	program.IgnoreVariable(f.set, "expires")
 	program.YieldVariable(f.set, "role", "deny", "allow")
 	f.planFlag(f.set)
 	f.jsonFlag(f.set)
 	return &ffcli.Command{Name: "token", ShortHelp: "make the token of a box or a person",
 		ShortUsage: "sluice token LABEL > FILE\n  sluice token NAME -role owner|viewer|build [-only hello@canary]\n" +
-			"  sluice token",
+			"    [-expires 90d]\n  sluice token",
 		FlagSet: f.set,
 		LongHelp: "Prints the token once. The store keeps only its hash. The new token replaces the box's old one. On the " +
 			"box, run: sluice enroll DEPLOYMENT -token-file FILE\n\n" +
-			"Without a name it shows which people and build servers may use the console.\n\n" +
+			"Without a name it shows which people and build servers may use the console. A token that you make " +
+			"for yourself through a console leaves your old one valid until its end.\n\n" +
 			"For a box that is gone or stolen, use 'sluice forget'. -deny is for whoever runs a door, but not the fleet.",
 		Exec: func(ctx context.Context, operands []string) error {
 			if len(operands) == 0 {
@@ -58,6 +62,7 @@ func tokenVerb() *ffcli.Command {
 
 func (f *tokenFlags) run(ctx context.Context, operand string) (err error) {
 	request := f.request
+	request.Life = f.expires.Duration
 	if request.Label, err = labelOperand(operand); err != nil {
 		return err
 	}
@@ -71,14 +76,22 @@ func (f *tokenFlags) run(ctx context.Context, operand string) (err error) {
 		return err
 	}
 	if !f.plan {
+		plan.History = f.recorder(ctx, home)
+		if d := dialogOf(ctx); d != nil {
+			return tokenDialog(ctx, d, plan, home)
+		}
 		return commitToken(ctx, f.output, plan, home)
 	}
-	f.say(map[verb.TokenAction]string{
+	what := map[verb.TokenAction]string{
 		verb.TokenForBox:  "To make: a token for box %s, in the place of any that it has\n",
 		verb.TokenForUser: "To make: a token of the console for %s, in the place of any that they have\n",
 		verb.DenyBox:      "To turn away at the door: box %s\n",
 		verb.AllowBox:     "To accept at the door again: the client certificates of box %s\n",
-	}[plan.Action], plan.Label)
+	}[plan.Action]
+	if plan.Renews {
+		what = "To make: another token of the console for %s, beside those that you have\n"
+	}
+	f.say(what, plan.Label)
 	return f.result(tokenDocument{Schema: contract.One, Action: plan.Action, Label: plan.Label, Role: plan.Role})
 }
 
@@ -97,7 +110,7 @@ func (f *tokenFlags) planOf(ctx context.Context, request verb.Token) (*verb.Toke
 	if err != nil {
 		return nil, nil, err
 	}
-	plan, err := request.PlanForUser(home)
+	plan, err := request.PlanForUser(ctx, home)
 	return plan, home, err
 }
 
@@ -143,8 +156,12 @@ func commitToken(ctx context.Context, out output, plan *verb.TokenPlan, home *pr
 		if job := consoleJob(); job != nil {
 			address = cmp.Or(job.URL, address)
 		}
-		program.Eprintf("This is now the only token of %s, who is %s until %s. Keep it: it is not stored anywhere. "+
-			"With it, run 'sluice join %s'\n", plan.Label, plan.Role, made.Until.Format(time.DateOnly), address)
+		until := made.Until.Format(time.DateOnly)
+		what := fmt.Sprintf("This is now the only token of %s, who is %s until %s", plan.Label, plan.Role, until)
+		if plan.Renews {
+			what = fmt.Sprintf("This is your new token, until %s. The old one stays valid until its own end", until)
+		}
+		program.Eprintf("%s. Keep it: it is not stored anywhere. With it, run 'sluice join %s'\n", what, address)
 	}
 	return out.result(tokenDocument{Schema: contract.One, Action: plan.Action, Label: plan.Label, Role: plan.Role,
 		Token: made.Secret, Until: made.Until})
@@ -155,7 +172,7 @@ func (f *tokenFlags) showUsers(ctx context.Context) error {
 	if program.Typed(f.set, "deny") || program.Typed(f.set, "allow") { // the variable of a script may be empty
 		return outcome.Guide("-deny and -allow are for one box: sluice token LABEL -deny")
 	}
-	warnUnused(f.set, "without a name", "fleet", "only", "role")
+	warnUnused(f.set, "without a name", "expires", "fleet", "only", "role")
 	h, err := f.home(ctx)
 	if err != nil {
 		return err

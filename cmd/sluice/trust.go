@@ -16,12 +16,12 @@ import (
 
 func trustVerb() *ffcli.Command {
 	return &ffcli.Command{Name: "trust", ShortHelp: "decide which keys are trusted, and how many must sign",
-		ShortUsage: "sluice trust show|accept|add|remove|threshold|sign|publish",
+		ShortUsage: "sluice trust show|accept|add|remove|threshold|rekey|sign|publish",
 		LongHelp: "You make the next trust document as a file (-o). Change it with add, remove and threshold. Take it to\n" +
 			"where the keys are and sign it there. Bring it back and publish it. Nothing in the file is secret. It\n" +
 			"is valid once enough keys of the previous document and enough of its own have signed it.",
-		Subcommands: []*ffcli.Command{trustShow(), trustAccept(), trustAdd(), trustRemove(), trustThreshold(), trustSign(),
-			trustPublish()}}
+		Subcommands: []*ffcli.Command{trustShow(), trustAccept(), trustAdd(), trustRemove(), trustThreshold(), trustRekey(),
+			trustSign(), trustPublish()}}
 }
 
 func trustShow() *ffcli.Command {

@@ -10,13 +10,14 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/keyfile"
+	"sluice/internal/operator/profile"
 	"sluice/internal/operator/rotate"
 	"sluice/internal/outcome"
 	"sluice/internal/program"
 	"sluice/internal/trust"
 )
 
-// This file has the verbs that make the next trust document: add, remove and threshold.
+// This file has the verbs that make the next trust document: add, remove, threshold and rekey.
 
 // editor holds the flags of the verbs that change a draft.
 type editor struct {
@@ -27,10 +28,8 @@ type editor struct {
 	life     life
 }
 
-func newEditor(verb, families string) *editor {
+func newEditor(verb string) *editor {
 	e := &editor{access: newAccess("trust " + verb)}
-	e.set.StringVar(&e.families, "family", families,
-		"`families` of documents that this is about: pointer, trust, or pointer,trust")
 	e.set.StringVar(&e.out, "o", "trust.json", "`file` with the next document; made if it does not exist")
 	e.set.Var(&e.life, "expires",
 		"boxes install nothing new after this `time`, such as 365d, unless there is a newer document; 0: never ends")
@@ -38,7 +37,18 @@ func newEditor(verb, families string) *editor {
 	return e
 }
 
-func (e *editor) edit(ctx context.Context, change func([]contract.Ladder) func(*contract.TrustPayload) error) error {
+// newFamilyEditor is newEditor for a verb that is about some families of documents.
+func newFamilyEditor(verb, families string) *editor {
+	e := newEditor(verb)
+	e.set.StringVar(&e.families, "family", families,
+		"`families` of documents that this is about: pointer, trust, or pointer,trust")
+	return e
+}
+
+// A trustChange changes the next trust document.
+type trustChange = func(*contract.TrustPayload) error
+
+func (e *editor) editFamilies(ctx context.Context, change func([]contract.Ladder) trustChange) error {
 	var families []contract.Ladder
 	for _, name := range strings.Split(e.families, ",") {
 		if name == "" {
@@ -49,6 +59,10 @@ func (e *editor) edit(ctx context.Context, change func([]contract.Ladder) func(*
 		}
 		families = append(families, contract.Ladder(name))
 	}
+	return e.edit(ctx, func(*profile.Home) trustChange { return change(families) })
+}
+
+func (e *editor) edit(ctx context.Context, change func(*profile.Home) trustChange) error {
 	snapshot, err := e.open(ctx)
 	if err != nil {
 		return err
@@ -64,7 +78,7 @@ func (e *editor) edit(ctx context.Context, change func([]contract.Ladder) func(*
 				p.ExpiresAt = contract.At(snapshot.Now().Add(*e.life.Duration))
 			}
 		}
-		return change(families)(p)
+		return change(snapshot.Home)(p)
 	})
 	if err != nil {
 		return err
@@ -79,7 +93,7 @@ func (e *editor) edit(ctx context.Context, change func([]contract.Ladder) func(*
 }
 
 func trustAdd() *ffcli.Command {
-	e := newEditor("add", "pointer") // the smaller right
+	e := newFamilyEditor("add", "pointer") // the smaller right
 	var only contract.Target
 	e.set.Var(name{&only}, "only", "let the key sign the pointers of one `component@channel`, and nothing else")
 	return &ffcli.Command{Name: "add", ShortHelp: "add a key to the next trust document",
@@ -92,7 +106,7 @@ func trustAdd() *ffcli.Command {
 			if err != nil {
 				return err
 			}
-			err = e.edit(ctx, func(families []contract.Ladder) func(*contract.TrustPayload) error {
+			err = e.editFamilies(ctx, func(families []contract.Ladder) trustChange {
 				if only != (contract.Target{}) {
 					return rotate.AddOnly(pub, only)
 				}
@@ -107,7 +121,7 @@ func trustAdd() *ffcli.Command {
 }
 
 func trustRemove() *ffcli.Command {
-	e := newEditor("remove", "pointer,trust")
+	e := newFamilyEditor("remove", "pointer,trust")
 	return &ffcli.Command{Name: "remove", ShortHelp: "remove a key from the next trust document",
 		ShortUsage: "sluice trust remove NAME.pub|KEY-ID [-family pointer] [-o FILE]", FlagSet: e.set,
 		Exec: program.Operand("give one key: sluice trust remove NAME.pub, or its id",
@@ -119,14 +133,14 @@ func trustRemove() *ffcli.Command {
 					}
 					id = trust.KeyID(pub)
 				}
-				return e.edit(ctx, func(families []contract.Ladder) func(*contract.TrustPayload) error {
+				return e.editFamilies(ctx, func(families []contract.Ladder) trustChange {
 					return rotate.RemoveKey(id, families)
 				})
 			})}
 }
 
 func trustThreshold() *ffcli.Command {
-	e := newEditor("threshold", "")
+	e := newFamilyEditor("threshold", "")
 	return &ffcli.Command{Name: "threshold", ShortHelp: "set how many keys must sign, in the next trust document",
 		ShortUsage: "sluice trust threshold N -family pointer [-o FILE]", FlagSet: e.set,
 		Exec: program.Operand("give one number: sluice trust threshold N", func(ctx context.Context, number string) error {
@@ -134,8 +148,19 @@ func trustThreshold() *ffcli.Command {
 			if err != nil {
 				return outcome.Usage("%q is not a number of keys", number)
 			}
-			return e.edit(ctx, func(families []contract.Ladder) func(*contract.TrustPayload) error {
+			return e.editFamilies(ctx, func(families []contract.Ladder) trustChange {
 				return rotate.Threshold(families, n)
 			})
+		})}
+}
+
+func trustRekey() *ffcli.Command {
+	e := newEditor("rekey")
+	return &ffcli.Command{Name: "rekey", ShortHelp: "name a new enrolment key in the next trust document",
+		ShortUsage: "sluice trust rekey [-o FILE]", FlagSet: e.set,
+		LongHelp: "For when the deployment file has leaked. This machine keeps the new key, so publish the document here.\n" +
+			"From then on the old file enrolls no box. Boxes that are there already stay.",
+		Exec: program.Alone(func(ctx context.Context) error {
+			return e.edit(ctx, func(h *profile.Home) trustChange { return rotate.ReplaceEnrolment(ctx, h) })
 		})}
 }

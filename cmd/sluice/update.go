@@ -19,6 +19,7 @@ type updateFlags struct {
 	replace bool
 
 	files  list
+	ifNew  bool
 	vendor verb.Vendor // its platforms are also for files
 	from   contract.Channel
 	minAge life
@@ -29,6 +30,8 @@ func update() *ffcli.Command {
 	set := f.set
 	f.newReleaseFlags()
 	set.Var(&f.files, "file", "`bundle` to promote; repeat it for each platform")
+	set.BoolVar(&f.ifNew, "if-new", false, "with -file: only if the channel has not had this release, as for a timer")
+	program.IgnoreVariable(set, "if-new")
 	set.Func("platform", "`name` of a platform: with -file, one of the bundles must be for it; otherwise only these "+
 		"are promoted", appendParsed(&f.vendor.Platforms))
 	set.Var(name{&f.from}, "from", "promote what this other `channel` has now")
@@ -65,7 +68,7 @@ func (f *updateFlags) run(ctx context.Context, operands []string) error {
 	if err := request.Check(); err != nil {
 		return err
 	}
-	s, err := f.openToSign(ctx)
+	s, err := f.openToPromote(ctx, f.plan)
 	if err != nil {
 		return err
 	}
@@ -73,12 +76,15 @@ func (f *updateFlags) run(ctx context.Context, operands []string) error {
 	if err != nil {
 		return err
 	}
-	return f.carryOut(ctx, plan, promoteQuestion(s.Store))
+	return f.carryOut(ctx, plan, promoteWording(s.Store))
 }
 
 // source returns where the flags say that the release comes from.
 func (f *updateFlags) source(ctx context.Context, c contract.Component) (verb.Source, error) {
 	version, platforms := f.vendor.Version, f.vendor.Platforms
+	if len(f.files) == 0 {
+		warnUnused(f.set, "without -file", "if-new")
+	}
 	switch {
 	case len(f.files) > 0 && version != "":
 		return nil, outcome.Usage("-version is for a vendor's release, and -file has its own version: give one of them")
@@ -91,7 +97,7 @@ func (f *updateFlags) source(ctx context.Context, c contract.Component) (verb.So
 		return verb.OtherChannel{Channel: f.from, MinAge: f.minAge.Duration}, nil
 	case len(f.files) > 0:
 		warnUnused(f.set, "with -file", "releases", "vendor-key")
-		return verb.Files{Paths: f.files, Platforms: platforms}, nil
+		return verb.Files{Paths: f.files, Platforms: platforms, IfNew: f.ifNew}, nil
 	}
 	ownVersion := version == "" || version == program.Version
 	if own := enclosed(); f.vendor.URL == "" && c == layout.Pipeline && ownVersion && len(own) > 0 {

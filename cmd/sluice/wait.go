@@ -24,7 +24,7 @@ import (
 )
 
 // follow waits for the boxes if the flags say so, and returns an error unless all have taken what was promoted.
-func (f *promoteFlags) follow(ctx context.Context, result verb.Result, rollout verb.Rollout) error {
+func (f *promoteFlags) follow(ctx context.Context, plan *verb.Plan, result verb.Result) error {
 	view := screen.NewLive(os.Stderr)
 	all := result.Follow(ctx, func(all []*verb.Followed, notice string) {
 		_ = view.Draw(func(page *screen.Page) { // who can't read it can still wait
@@ -45,11 +45,22 @@ func (f *promoteFlags) follow(ctx context.Context, result verb.Result, rollout v
 		if !view.Window().Moves { // otherwise they are there already
 			showNeedy(followed.Tally.Rows)
 		}
-		errs = append(errs, f.withNextStep(f.failure(followed, rollout.Guard), followed))
+		errs = append(errs, f.withNextStep(f.failure(followed, plan.Rollout.Guard), followed))
 		outcomes = append(outcomes, outcomeOf(followed))
 	}
-	errs = append(errs, output{json: f.waitJSON}.result(map[string]any{"schema": contract.One, "outcomes": outcomes}))
-	return errors.Join(errs...)
+	skips := []skipped{}
+	for _, skip := range plan.Skips {
+		skips = append(skips, skipped{Component: skip.Head.Component, Channel: skip.Head.Channel, Cause: skip.Cause})
+	}
+	document := map[string]any{"schema": contract.One, "outcomes": outcomes, "skipped": skips}
+	return errors.Join(append(errs, output{json: f.waitJSON}.result(document))...)
+}
+
+// A skipped is a channel on which nothing was promoted, for -wait-json.
+type skipped struct {
+	Component contract.Component `json:"component"`
+	Channel   contract.Channel   `json:"channel"`
+	Cause     verb.SkipCause     `json:"cause"`
 }
 
 // A waitOutcome is how one promote has ended, for -wait-json.
@@ -208,4 +219,12 @@ func showFollowed(page *screen.Page, f *verb.Followed, now time.Time) {
 	if len(t.Rows) > 0 {
 		page.Table(t)
 	}
+}
+
+// aimed is a command for a channel.
+func aimed(t contract.Target, args ...string) []string {
+	if t.Channel != verb.DefaultChannel {
+		args = append(args, "-channel", string(t.Channel))
+	}
+	return args
 }

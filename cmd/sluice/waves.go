@@ -2,6 +2,9 @@ package main
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"sluice/internal/contract"
@@ -20,6 +23,9 @@ func (f *promoteFlags) waveFlags() {
 		"later promotes inherit them; none: no waves", func(text string) error {
 		sizes, err := contract.ParseWaveSizes(text)
 		f.rollout.Waves = &sizes
+		if err != nil && !strings.ContainsAny(text, "123456789") {
+			return fmt.Errorf("%w. For no waves, give -waves %s", err, contract.NoWaves)
+		}
 		return err
 	})
 	f.set.Var(&f.bake, "bake", "how long a wave must be healthy before the next begins; default: the `time` before, or 1m")
@@ -27,20 +33,33 @@ func (f *promoteFlags) waveFlags() {
 	program.IgnoreVariable(f.set, "bake")
 }
 
-// showWaves shows the waves of a promote that is yet to be made.
-func showWaves(page *screen.Page, p forecast.Proposal) {
+// addWaves says in which waves boxes would take a promote.
+func (f *facts) addWaves(p forecast.Proposal) {
 	for _, wave := range p.Waves() {
 		name, size := fmt.Sprintf("wave %d", wave.Number), howMany(wave.Boxes)
 		switch {
 		case len(wave.Witnesses) == 0:
-			page.Item(name, "all others")
+			f.add(name, "all others")
 		case wave.Need < len(wave.Witnesses) || wave.Boxes > len(wave.Witnesses):
-			page.Item(name, "%s; %d of these must be healthy for %s: %s", size, wave.Need,
+			f.add(name, "%s; %d of these must be healthy for %s: %s", size, wave.Need,
 				phrase.Exact(time.Duration(p.Rollout.Bake)), phrase.Some(wave.Witnesses, contract.MaxWitnesses))
 		default:
-			page.Item(name, "%s, which must be healthy for %s", phrase.Some(wave.Witnesses, contract.MaxWitnesses),
+			f.add(name, "%s, which must be healthy for %s", phrase.Some(wave.Witnesses, contract.MaxWitnesses),
 				phrase.Exact(time.Duration(p.Rollout.Bake)))
 		}
+	}
+}
+
+// addGroups says which boxes take a promote one at a time.
+func (f *facts) addGroups(p forecast.Proposal) {
+	var lines []string
+	for _, name := range slices.Sorted(maps.Keys(p.Groups)) {
+		if members := slices.Sorted(slices.Values(p.Groups[name])); len(members) > 1 {
+			lines = append(lines, fmt.Sprintf("%s (%s)", name, status.Some(members)))
+		}
+	}
+	if len(lines) > 0 {
+		f.add("groups", "one box at a time in %s", phrase.Some(lines, maxGroups))
 	}
 }
 
@@ -63,11 +82,6 @@ func showRollouts(page *screen.Page, rollouts []status.Rollout, now time.Time) {
 		page.Line(rolloutTones[r.State], "%s: %s", rolloutName(r), r.Describe(now))
 		if remedy := r.Remedy(); remedy != "" {
 			page.Line(screen.Plain, "  What to do: %s", remedy)
-		}
-		if r.State == status.RolloutRunning {
-			page.Do(offers(r.Target(), screen.Do{Text: "Pause", Args: aimed(r.Target(), "pause", string(r.Component))})...)
-		} else if r.State != status.RolloutStopped {
-			page.Do(offers(r.Target(), screen.Do{Text: "Continue", Args: aimed(r.Target(), "continue", string(r.Component))})...)
 		}
 	}
 }

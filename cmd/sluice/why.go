@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -49,13 +50,13 @@ func why() *ffcli.Command {
 				}
 				return program.PrintJSON(contract.EncodeJSON(out))
 			}
-			p := resultPage()
+			p := screen.On(os.Stdout)
 			explain(p, rows, status.BoxHistory(rows), time.Now())
 			if logs != "" {
 				p.Line(screen.Plain, "What the service that failed last logged:")
 				p.Text(strings.TrimSpace(logs))
 			}
-			return showResult(p)
+			return p.Print(os.Stdout)
 		})}
 }
 
@@ -69,7 +70,6 @@ const maxStory = 6
 
 // explain shows what is to know of one box.
 func explain(p *screen.Page, rows []status.Row, story []status.BoxChange, now time.Time) {
-	p.Heading(boxName(rows[0]))
 	p.Line(screen.Plain, "%s was last seen %s.", boxName(rows[0]), rows[0].Seen(now))
 	var well []string
 	for _, r := range status.ByHealth(rows) {
@@ -88,8 +88,7 @@ func explain(p *screen.Page, rows []status.Row, story []status.BoxChange, now ti
 	}
 	if len(story) > 0 {
 		p.Line(screen.Plain, "")
-		p.Heading("What it did last")
-		timeline(p, endingsTable(story[max(0, len(story)-maxStory):], now))
+		p.Table(endingsTable(story[max(0, len(story)-maxStory):], now))
 	}
 }
 

@@ -43,6 +43,16 @@ type Info struct {
 // folders of inputs and reload.
 func Read(dir string) (contract.Manifest, error) { return readOn(contract.Here(), dir) }
 
+// ReadFor is Read for a folder whose platform is known.
+func ReadFor(platform contract.Platform, dir string) (contract.Manifest, error) {
+	m, err := readOn(platform, dir)
+	if err == nil && m.Platform != platform {
+		err = located(dir, contract.Blame(fmt.Errorf("the folder also has files for %s: leave this out", platform),
+			"platform"))
+	}
+	return m, err
+}
+
 // readOn is Read on a machine of a platform.
 func readOn(host contract.Platform, dir string) (contract.Manifest, error) {
 	name := filepath.Join(dir, contract.ManifestName)
@@ -57,7 +67,7 @@ func readOn(host contract.Platform, dir string) (contract.Manifest, error) {
 	m.Files, m.Links = []contract.File{}, nil
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		rel, _ := filepath.Rel(dir, path)
-		if err != nil || e.IsDir() || rel == contract.ManifestName || isFinderFile(host, path) {
+		if err != nil || e.IsDir() || rel == contract.ManifestName || IsFinderFile(host, path) || IsBookkeeping(rel) {
 			return err
 		}
 		if e.Type() == fs.ModeSymlink {
@@ -100,7 +110,7 @@ func readFile(path, rel string, e fs.DirEntry) (contract.File, error) {
 	if err := checkRights(path, st.Mode()); err != nil {
 		return contract.File{}, fmt.Errorf("%q %w", path, err)
 	}
-	f, err := os.Open(path)
+	f, err := openPacked(path, rel)
 	if err != nil {
 		return contract.File{}, err
 	}
@@ -108,6 +118,19 @@ func readFile(path, rel string, e fs.DirEntry) (contract.File, error) {
 	digest, size, err := contract.SumOf(f)
 	// Only root may write on a box, whatever the umask was here.
 	return contract.File{Path: rel, Mode: contract.Mode(st.Mode().Perm() &^ 0o022), Size: size, SHA256: digest}, err
+}
+
+// openPacked opens what a bundle has of a file, whose path in the bundle is rel: its bytes, or for a file that systemd
+// reads, the form that boxes of all releases read alike.
+func openPacked(path, rel string) (io.ReadCloser, error) {
+	if !unit.IsForManager(rel) {
+		return os.Open(path)
+	}
+	data, err := durable.ReadFile(path, unit.MaxFile)
+	if err == nil {
+		data, err = unit.Portable(rel, data)
+	}
+	return io.NopCloser(bytes.NewReader(data)), err
 }
 
 // Pack writes the build in dir, as Read found it, to w. If progress is not nil, Pack
@@ -132,7 +155,8 @@ func Pack(w io.Writer, dir string, m contract.Manifest, progress func(int64)) (I
 		return info, err
 	}
 	for _, f := range m.Files {
-		src, err := os.Open(filepath.Join(dir, filepath.FromSlash(f.Path)))
+		path := filepath.Join(dir, filepath.FromSlash(f.Path))
+		src, err := openPacked(path, f.Path)
 		if err != nil {
 			return info, err
 		}
@@ -140,7 +164,7 @@ func Pack(w io.Writer, dir string, m contract.Manifest, progress func(int64)) (I
 		err = add(t, f.Path, int64(f.Mode), f.Size, io.TeeReader(src, check))
 		src.Close()
 		if err == nil && contract.Hex(check) != f.SHA256 {
-			err = fmt.Errorf("%q changed while it was being packed", src.Name())
+			err = fmt.Errorf("%q changed while it was being packed", path)
 		}
 		if err != nil {
 			return info, err

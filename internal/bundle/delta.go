@@ -15,14 +15,14 @@ import (
 	"sluice/internal/refdiff"
 )
 
-// A delta is made in memory.
+// The best delta is made in memory. That of larger files is made piece by piece.
 const (
 	maxPatched = 192 << 20 // bytes that a file and the one that it is made from have together
 	perByte    = 8         // bytes of memory that this takes for each of them
 )
 
-// affords reports whether a delta can be made for files of so many bytes. The kernel would end the whole command for
-// want of memory.
+// affords reports whether a delta can be made in memory for files of so many bytes. The kernel would end the whole
+// command for want of it.
 func affords(size int64) bool {
 	data, _ := os.ReadFile("/proc/meminfo")
 	_, after, _ := strings.Cut(string(data), "MemAvailable:")
@@ -36,6 +36,10 @@ func affords(size int64) bool {
 // It is a row of deltas between two files (docs/refdiff.md). The first makes the manifest. Then there is one for each
 // file of the new build that the old one does not have, in the order of the manifest.
 func MakeDelta(ctx context.Context, w io.Writer, old, new string) error {
+	return makeDelta(ctx, w, old, new, affords)
+}
+
+func makeDelta(ctx context.Context, w io.Writer, old, new string, affords func(size int64) bool) error {
 	was, before, err := manifest(old)
 	if err != nil {
 		return err
@@ -56,24 +60,66 @@ func MakeDelta(ctx context.Context, w io.Writer, old, new string) error {
 		if err != nil {
 			return err
 		}
-		if !affords(f.Size + from.Size) {
-			return fmt.Errorf("%q is too large to make a delta of it here", f.Path)
+		write := writeLargeDelta
+		if affords(f.Size + from.Size) {
+			write = writeSmallDelta
 		}
-		var one []byte
-		if from.Path != "" {
-			if one, err = os.ReadFile(filepath.Join(old, filepath.FromSlash(from.Path))); err != nil {
-				return err
-			}
-		}
-		two, err := os.ReadFile(filepath.Join(new, filepath.FromSlash(f.Path)))
-		if err != nil {
-			return err
-		}
-		if err := writeDelta(ctx, w, one, two); err != nil {
-			return err
+		if err := write(ctx, w, treeEntry{old, from}, treeEntry{new, f}); err != nil {
+			return fmt.Errorf("making the delta of %q: %w", f.Path, err)
 		}
 	}
 	return nil
+}
+
+// A treeEntry is a file of an unpacked build. Without a path, it is the nothing that a new file is made from.
+type treeEntry struct {
+	dir string
+	contract.File
+}
+
+func (e treeEntry) name() string {
+	if e.Path == "" {
+		return os.DevNull
+	}
+	return filepath.Join(e.dir, filepath.FromSlash(e.Path))
+}
+
+func writeSmallDelta(ctx context.Context, w io.Writer, old, new treeEntry) error {
+	before, err := os.ReadFile(old.name())
+	if err != nil {
+		return err
+	}
+	after, err := os.ReadFile(new.name())
+	if err != nil {
+		return err
+	}
+	return writeDelta(ctx, w, before, after)
+}
+
+func writeLargeDelta(ctx context.Context, w io.Writer, old, new treeEntry) error {
+	if old.Size > refdiff.MaxFile {
+		old = treeEntry{}
+	}
+	before, err := os.Open(old.name())
+	if err != nil {
+		return err
+	}
+	defer before.Close()
+	after, err := os.Open(new.name())
+	if err != nil {
+		return err
+	}
+	defer after.Close()
+	scratch, err := os.CreateTemp("", "sluice-delta-")
+	if err != nil {
+		return err
+	}
+	defer scratch.Close()
+	if err := os.Remove(scratch.Name()); err != nil { // now, so that a kill leaves nothing
+		return err
+	}
+	return refdiff.MakeLarge(ctx, w, io.NewSectionReader(before, 0, old.Size), io.NewSectionReader(after, 0, new.Size),
+		scratch)
 }
 
 // writeDelta writes a delta between two files. That of a large program takes a minute, and nobody who stops the command

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"sluice/internal/contract"
-	"sluice/internal/unit"
 )
 
 // expandFolders replaces each folder in inputs and reload by its files. So a bundle lists only files, which every
@@ -106,27 +105,4 @@ func flatten(list, other []entry) []string {
 		}
 	}
 	return files
-}
-
-// suggestReload tells how services that can reload would do so for their configuration. It does not write that into the
-// manifest: most ExecReload= lines only send a signal, and then a broken file would pass the gate.
-func (d *draft) suggestReload(services []string) error {
-	folder := "etc"
-	if hasFiles(filepath.Join(d.dir, folder, d.name)) { // the rest of etc/ is for others, as etc/default is for the unit
-		folder += "/" + d.name
-	}
-	if !hasFiles(filepath.Join(d.dir, filepath.FromSlash(folder))) {
-		return nil
-	}
-	for _, name := range services {
-		data, err := reader(d.dir)(contract.UnitsFolder + name)
-		if err != nil {
-			return err
-		}
-		if options, _ := unit.Parse(data); len(unit.Options(options, "Service", "ExecReload")) > 0 {
-			d.say(`%s restarts if any file changes. To have it reload for its configuration, add "reload": [%q] beside its `+
-				`name in manifest.json, and make sure that ExecReload= fails if that is broken`, name, folder)
-		}
-	}
-	return nil
 }

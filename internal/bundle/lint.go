@@ -29,6 +29,10 @@ const decisiveAnalyzer systemd.Release = 250
 var aboutThisMachine = regexp.MustCompile(`is not executable: |Unit \S+ not found|Failed to (create|load) |` +
 	`is not found\.|Failed to connect to bus|SYSTEMD_|Proceeding anyway`)
 
+// markedComment matches what it says of a comment behind a byte-order mark, which does no harm. Read has refused
+// all else that stands before the first section.
+var markedComment = regexp.MustCompile(`:1: Assignment outside of section`)
+
 // checkUnits gets systemd's opinion of the units. It returns lines with what could not be checked.
 func checkUnits(ctx context.Context, tree string, m contract.Manifest) (unchecked []string, _ error) {
 	if len(m.UnitFiles()) == 0 {
@@ -43,6 +47,7 @@ func checkUnits(ctx context.Context, tree string, m contract.Manifest) (unchecke
 		return []string{what + err.Error()}, ctx.Err()
 	}
 	warnings = slices.DeleteFunc(warnings, aboutThisMachine.MatchString)
+	warnings = slices.DeleteFunc(warnings, markedComment.MatchString)
 	if !release.Before(decisiveAnalyzer) {
 		if len(warnings) > 0 {
 			return nil, fmt.Errorf("systemd-analyze verify says: %s", warnings[0])

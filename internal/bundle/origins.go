@@ -16,6 +16,8 @@ const (
 	sketchSize = 64 // hashes that stand for a file
 	maxHolders = 16 // files that are noted for one hash
 	minScore   = 32 // points that an origin needs. A hash has maxHolders points, which its holders share
+	// minLargeScore is that of an origin that is too large for a delta in memory: they share half of what they hold.
+	minLargeScore = sketchSize * maxHolders / 2
 )
 
 // origins finds the public file of an old build that a new file is best made from: the one with its path, or else the
@@ -49,15 +51,19 @@ func (o *origins) of(ctx context.Context, dir string, f contract.File) (from con
 	}
 	hashes, err := sketchOf(dir, f)
 	score, most := map[int]int{}, minScore-1
+	var large contract.File
 	for _, h := range hashes {
 		for _, i := range o.holders[h] {
 			score[i] += maxHolders / len(o.holders[h]) // what many files have, such as a licence, says little
-			if score[i] > most && o.files[i].Size+f.Size <= maxPatched {
+			switch fits := o.files[i].Size+f.Size <= maxPatched; {
+			case fits && score[i] > most:
 				from, most = o.files[i], score[i]
+			case !fits && score[i] >= minLargeScore && large.Path == "":
+				large = o.files[i]
 			}
 		}
 	}
-	return from, err
+	return cmp.Or(from, large), err
 }
 
 func (o *origins) index(ctx context.Context) error {

@@ -4,7 +4,9 @@ import (
 	"debug/elf"
 	"debug/macho"
 	"fmt"
+	"io"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,8 +20,8 @@ var machines = map[elf.Machine]string{
 	elf.EM_RISCV: "riscv64", elf.EM_S390: "s390x", elf.EM_PPC64: "ppc64le", elf.EM_LOONGARCH: "loong64",
 }
 
-// platformOf returns the platform that a Linux program is built for; "" for a script or any other file.
-func platformOf(name string) contract.Platform {
+// PlatformOf returns the platform that a Linux program is built for; "" for a script or any other file.
+func PlatformOf(name string) contract.Platform {
 	f, err := elf.Open(name)
 	if err != nil {
 		return ""
@@ -31,8 +33,8 @@ func platformOf(name string) contract.Platform {
 	return ""
 }
 
-// isForMacOS reports whether a file is a program or a library for macOS, for one processor or for several.
-func isForMacOS(name string) bool {
+// IsForMacOS reports whether a file is a program or a library for macOS, for one processor or for several.
+func IsForMacOS(name string) bool {
 	if f, err := macho.Open(name); err == nil {
 		return f.Close() == nil
 	}
@@ -40,8 +42,8 @@ func isForMacOS(name string) bool {
 	return err == nil && f.Close() == nil
 }
 
-// errForMacOS is what somebody is told who has forgotten to cross-compile.
-func errForMacOS(path string) error {
+// ErrForMacOS is what somebody is told who has forgotten to cross-compile.
+func ErrForMacOS(path string) error {
 	return fmt.Errorf("%q is built for macOS, and boxes run Linux: build it for them, in Go with GOOS=linux and the "+
 		"GOARCH of your boxes", path)
 }
@@ -67,9 +69,9 @@ func commonPlatform(dir string, files []contract.File) (contract.Platform, error
 	var forMacOS string
 	for _, f := range files {
 		name := filepath.Join(dir, filepath.FromSlash(f.Path))
-		if platform := platformOf(name); platform != "" {
+		if platform := PlatformOf(name); platform != "" {
 			examples[platform] = f.Path
-		} else if forMacOS == "" && isForMacOS(name) {
+		} else if forMacOS == "" && IsForMacOS(name) {
 			forMacOS = f.Path
 		}
 	}
@@ -80,7 +82,7 @@ func commonPlatform(dir string, files []contract.File) (contract.Platform, error
 	case len(found) == 1:
 		return found[0], nil
 	case forMacOS != "":
-		return "", errForMacOS(forMacOS)
+		return "", ErrForMacOS(forMacOS)
 	}
 	return contract.Any, nil
 }
@@ -94,7 +96,7 @@ func platformAdvice(dir string, m contract.Manifest) (advice []string) {
 		if !strings.HasPrefix(f.Path, "bin/") {
 			continue
 		}
-		if p := platformOf(filepath.Join(dir, filepath.FromSlash(f.Path))); p != "" && p != m.Platform {
+		if p := PlatformOf(filepath.Join(dir, filepath.FromSlash(f.Path))); p != "" && p != m.Platform {
 			return []string{fmt.Sprintf(`%s is a program for %s, and the bundle is for %s: add "platform": %[2]q`, f.Path, p,
 				m.Platform)}
 		}
@@ -108,12 +110,27 @@ var otherNames = map[contract.Platform]contract.Platform{
 	"linux-x64": "linux-amd64",
 }
 
-// isFinderFile reports whether macOS has made a file for itself on this host: the Finder's view of a folder, or the
+// IsFinderFile reports whether macOS has made a file for itself on this host: the Finder's view of a folder, or the
 // attributes of another file on a disk that can't hold them (AppleDouble). In a bundle it would restart services
 // whenever somebody has moved an icon. Linux makes no such files, so there they are packed like any other.
-func isFinderFile(host contract.Platform, name string) bool {
+func IsFinderFile(host contract.Platform, name string) bool {
 	base := filepath.Base(name)
-	return !host.IsLinux() && (base == ".DS_Store" || strings.HasPrefix(base, "._") && begins(name, appleDoubleMagic))
+	return !host.IsLinux() && (base == ".DS_Store" || strings.HasPrefix(base, "._") && Begins(name, appleDoubleMagic))
 }
 
 const appleDoubleMagic = "\x00\x05\x16\x07"
+
+// Begins reports whether a file can be read, and has these first bytes.
+func Begins(name, with string) bool {
+	f, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	head := make([]byte, len(with))
+	_, err = io.ReadFull(f, head)
+	return err == nil && string(head) == with
+}
+
+// IsProgram reports whether a file is a program: one may have lost its mode on the way here.
+func IsProgram(name string) bool { return Begins(name, "\x7fELF") || Begins(name, "#!") }

@@ -7,10 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"sluice/internal/contract"
+	"sluice/internal/systemd"
 	"sluice/test/golden"
 )
 
@@ -89,7 +89,7 @@ func TestPlatformOfAFolder(t *testing.T) {
 			var notes []string
 			m, err := readOn(row.host, dir)
 			if err == nil {
-				notes, err = checkOn(t.Context(), row.host, dir, m)
+				notes, err = checkOn(t.Context(), row.host, &systemd.Offline{}, dir, m)
 			}
 			if golden.Refusal(t, err, row.want == ""); err != nil {
 				return
@@ -117,31 +117,5 @@ func TestFinderFilesStayOnTheMac(t *testing.T) {
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s packs %q (%v), want %q", host, got, err, want)
 		}
-	}
-}
-
-// The folder names the platform of its program, also if that comes with a unit of its own.
-func TestFromForAnotherPlatform(t *testing.T) {
-	const unit = "[Service]\nExecStart=/usr/bin/hello\n[Install]\nWantedBy=multi-user.target\n"
-	installed := folderFiles{"usr/bin/hello": forARM, "lib/systemd/system/hello.service": unit}
-	for _, host := range []contract.Platform{"linux-amd64", mac} {
-		if host == mac {
-			installed["lib/systemd/system/._hello.service"] = appleDoubleMagic
-		}
-		tree := installed.write(t)
-		for _, source := range []string{tree, filepath.Join(tree, "usr/bin/hello")} {
-			dir := filepath.Join(t.TempDir(), "hello_armhf")
-			if _, err := fromOn(t.Context(), host, source, dir, "1"); err != nil {
-				t.Fatal(err)
-			}
-			if m, err := readOn("linux-amd64", dir); err != nil || m.Platform != "linux-arm" || m.Component != "hello" {
-				t.Errorf("%s makes of %s: %s for %s, %v", host, source, m.Component, m.Platform, err)
-			}
-		}
-	}
-	source := filepath.Join(folderFiles{"hello": forMac}.write(t), "hello")
-	if _, err := fromOn(t.Context(), mac, source, source+FolderSuffix, "1"); err == nil ||
-		!strings.Contains(err.Error(), "GOOS=linux") {
-		t.Errorf("a program for macOS: %v", err)
 	}
 }

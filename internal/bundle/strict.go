@@ -16,9 +16,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sluice/internal/container"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/impact"
+	"sluice/internal/outcome"
+	"sluice/internal/phrase"
+	"sluice/internal/reason"
 	"sluice/internal/systemd"
 	"sluice/internal/unit"
 )
@@ -44,32 +48,33 @@ func located(dir string, err error) error {
 	return contract.In(name, contract.Locate(data, f))
 }
 
-// rightsInstead is what to do with a program that has more rights than its user.
-const rightsInstead = "give its rights to the service, with AmbientCapabilities= in the unit"
+// RightsInstead is what to do with a program that has more rights than its user.
+const RightsInstead = "give its rights to the service, with AmbientCapabilities= in the unit"
 
 // checkRights refuses rights of a file that a bundle can't hold. On a box it would silently lack them.
 func checkRights(path string, mode fs.FileMode) error {
 	switch {
 	case mode&(fs.ModeSetuid|fs.ModeSetgid) != 0:
-		return fmt.Errorf("is set-user-id or set-group-id, which boxes refuse: run 'chmod ug-s' on it, and %s", rightsInstead)
+		return fmt.Errorf("is set-user-id or set-group-id, which boxes refuse: run 'chmod ug-s' on it, and %s", RightsInstead)
 	case mode&0o400 == 0:
 		return errors.New("can't be read by its owner: run 'chmod u+r' on it")
 	}
 	if n, err := unix.Lgetxattr(path, "security.capability", nil); err == nil && n > 0 {
-		return fmt.Errorf("has capabilities, which a bundle can't hold: run 'setcap -r' on it, and %s", rightsInstead)
+		return fmt.Errorf("has capabilities, which a bundle can't hold: run 'setcap -r' on it, and %s", RightsInstead)
 	}
 	return nil
 }
 
 // Check finds what a box, or its service manager, would have against a build that Read has read, or would
-// do with it that nobody can want. It runs the build's version command. It also returns lines with what
-// could not be checked on this machine, and with what the build lacks that nothing demands.
-func Check(ctx context.Context, dir string, m contract.Manifest) (notes []string, _ error) {
-	return checkOn(ctx, contract.Here(), dir, m)
+// do with it that nobody can want. It has runner run the build's version command. It also returns lines
+// with what could not be checked on this machine, and with what the build lacks that nothing demands.
+func Check(ctx context.Context, runner systemd.Manager, dir string, m contract.Manifest) (notes []string, _ error) {
+	return checkOn(ctx, contract.Here(), runner, dir, m)
 }
 
 // checkOn is Check on a machine of a platform.
-func checkOn(ctx context.Context, host contract.Platform, dir string, m contract.Manifest) (notes []string, _ error) {
+func checkOn(ctx context.Context, host contract.Platform, runner systemd.Manager, dir string,
+	m contract.Manifest) (notes []string, _ error) {
 	units, err := unit.Open(m, reader(dir))
 	if err == nil {
 		err = units.Strict()
@@ -80,7 +85,7 @@ func checkOn(ctx context.Context, host contract.Platform, dir string, m contract
 	if err != nil {
 		return nil, located(dir, err)
 	}
-	advice, err := units.Advice()
+	advice, err := units.Advice(os.DirFS(dir))
 	if err != nil {
 		return nil, err
 	}
@@ -88,6 +93,10 @@ func checkOn(ctx context.Context, host contract.Platform, dir string, m contract
 		advice = append(advice,
 			fmt.Sprintf("No service restarts or reloads if these change: %s. If one reads them, add them "+
 				"or their folder to its inputs or reload, or a mistake in them shows only at the next boot", files))
+	}
+	if secrets := secrets(dir, m); len(secrets) > 0 {
+		advice = append(advice, fmt.Sprintf("Whoever can read the store can read what looks secret here: %s. Take it out of "+
+			`the folder, and declare it under "values" with "secret": true`, phrase.Some(secrets, maxUnlisted)))
 	}
 	if idle := idle(dir, m); len(idle) > 0 {
 		advice = append(advice, fmt.Sprintf("No box can run %s: run 'chmod +x' on each program", strings.Join(idle, ", ")))
@@ -101,7 +110,7 @@ func checkOn(ctx context.Context, host contract.Platform, dir string, m contract
 		advice = append(advice, fmt.Sprintf("Boxes download much more for each update because of the debug information in "+
 			"%s: run 'strip -g' on it, or build a Go program with -ldflags=-w", strings.Join(heavy, ", ")))
 	}
-	unchecked, err := try(ctx, host, dir, m)
+	unchecked, err := try(ctx, host, runner, dir, m)
 	return append(unchecked, advice...), err
 }
 
@@ -172,7 +181,7 @@ const (
 // heavy returns the programs of which a large part is debug information. Of that, many bytes differ between two builds.
 func heavy(dir string, m contract.Manifest) (out []string) {
 	for _, f := range m.Files {
-		if f.Size < largeProgram {
+		if f.Size < largeProgram || strings.HasPrefix(f.Path, container.Folder) {
 			continue
 		}
 		program, err := elf.Open(filepath.Join(dir, filepath.FromSlash(f.Path)))
@@ -196,7 +205,8 @@ func heavy(dir string, m contract.Manifest) (out []string) {
 // idle returns the programs in bin/ that have lost their mode on the way here.
 func idle(dir string, m contract.Manifest) (out []string) {
 	for _, f := range m.Files {
-		if strings.HasPrefix(f.Path, "bin/") && f.Mode&0o111 == 0 && runs(filepath.Join(dir, filepath.FromSlash(f.Path))) {
+		if strings.HasPrefix(f.Path, "bin/") && f.Mode&0o111 == 0 &&
+			IsProgram(filepath.Join(dir, filepath.FromSlash(f.Path))) {
 			out = append(out, f.Path)
 		}
 	}
@@ -206,7 +216,7 @@ func idle(dir string, m contract.Manifest) (out []string) {
 // forMacOS returns the programs in bin/ that somebody has forgotten to cross-compile.
 func forMacOS(dir string, m contract.Manifest) (out []string) {
 	for _, f := range m.Files {
-		if strings.HasPrefix(f.Path, "bin/") && isForMacOS(filepath.Join(dir, filepath.FromSlash(f.Path))) {
+		if strings.HasPrefix(f.Path, "bin/") && IsForMacOS(filepath.Join(dir, filepath.FromSlash(f.Path))) {
 			out = append(out, f.Path)
 		}
 	}
@@ -214,12 +224,13 @@ func forMacOS(dir string, m contract.Manifest) (out []string) {
 }
 
 // try checks a build with the programs of this machine. It returns lines with what could not be checked.
-func try(ctx context.Context, host contract.Platform, dir string, m contract.Manifest) (unchecked []string, _ error) {
+func try(ctx context.Context, host contract.Platform, runner systemd.Manager, dir string,
+	m contract.Manifest) (unchecked []string, _ error) {
 	whole, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
-	why, err := checkVersion(ctx, host, whole, m)
+	why, err := checkVersion(ctx, host, runner, whole, m)
 	if err != nil {
 		return nil, located(dir, err)
 	}
@@ -231,16 +242,16 @@ func try(ctx context.Context, host contract.Platform, dir string, m contract.Man
 }
 
 // checkVersion runs the version command, or says why it can't run on this machine.
-func checkVersion(ctx context.Context, host contract.Platform, dir string, m contract.Manifest) (whyNot string,
-	_ error) {
-	if len(m.VersionCommand) == 0 {
+func checkVersion(ctx context.Context, host contract.Platform, runner systemd.Manager, dir string,
+	m contract.Manifest) (whyNot string, _ error) {
+	if len(m.VersionCommand) == 0 || m.VersionCommand[0] == container.Program { // which checks the box, not the build
 		return "", nil
 	}
 	name := filepath.Join(dir, filepath.FromSlash(m.VersionCommand[0]))
-	if isForMacOS(name) {
-		return "", contract.Blame(errForMacOS(m.VersionCommand[0]), "version_command")
+	if IsForMacOS(name) {
+		return "", contract.Blame(ErrForMacOS(m.VersionCommand[0]), "version_command")
 	}
-	if p := platformOf(name); p != "" && p != m.Platform {
+	if p := PlatformOf(name); p != "" && p != m.Platform {
 		return "", contract.Blame(fmt.Errorf(`%q is a program for %s: add "platform": %[2]q, or build it for %s`,
 			m.VersionCommand[0], p, m.Platform), "platform")
 	}
@@ -250,10 +261,14 @@ func checkVersion(ctx context.Context, host contract.Platform, dir string, m con
 	if !m.Platform.Runs(host) {
 		return fmt.Sprintf("This machine is %s, and the bundle is for %s", host, m.Platform), nil
 	}
-	if lacks := interpreter(name); lacks != "" {
+	if lacks := MissingInterpreter(name); lacks != "" {
 		return "This machine has no " + lacks, nil
 	}
-	err := systemd.CheckVersion(ctx, &systemd.Offline{}, m, dir)
+	err := systemd.CheckVersion(ctx, runner, m, dir)
+	var notRun *outcome.Error
+	if errors.As(err, &notRun) && notRun.Code == reason.IO {
+		return "Each box does that. Here, " + notRun.Err.Error(), ctx.Err()
+	}
 	var wrong *systemd.VersionError
 	if !errors.As(err, &wrong) {
 		return "", err
@@ -271,8 +286,8 @@ func checkVersion(ctx context.Context, host contract.Platform, dir string, m con
 // missingLibrary matches what the dynamic loader of glibc prints. Its exit status does not tell.
 var missingLibrary = regexp.MustCompile(`error while loading shared libraries: ([^:\s]+)`)
 
-// interpreter returns what runs a script, if this machine does not have that.
-func interpreter(name string) string {
+// MissingInterpreter returns what runs a script, if this machine does not have that.
+func MissingInterpreter(name string) string {
 	script, is := strings.CutPrefix(firstLine(name), "#!")
 	words := strings.Fields(script)
 	if !is || len(words) == 0 {
@@ -288,15 +303,4 @@ func interpreter(name string) string {
 		return words[0]
 	}
 	return ""
-}
-
-// librariesOf returns the shared libraries that a program needs.
-func librariesOf(name string) []string {
-	f, err := elf.Open(name)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	libraries, _ := f.ImportedLibraries()
-	return libraries
 }

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"fmt"
 	"io"
+	"io/fs"
 	"strings"
 
 	"sluice/internal/contract"
@@ -43,4 +44,32 @@ func UnitFiles(r io.Reader, want contract.Artifact) (map[string][]byte, error) {
 		files[name] = data
 	}
 	return files, nil
+}
+
+// File reads one file of a bundle that came with the command. If it has none, the error is fs.ErrNotExist.
+func File(r io.Reader, name string) ([]byte, error) {
+	z, err := decoder(r)
+	if err != nil {
+		return nil, err
+	}
+	defer z.Close()
+	t := tar.NewReader(z)
+	_, m, err := begin(t, "")
+	if err != nil {
+		return nil, err
+	}
+	listed, there := m.File(name)
+	if !there {
+		return nil, fs.ErrNotExist
+	}
+	for header := new(tar.Header); header.Name != listed.Path; {
+		if header, err = t.Next(); err != nil {
+			return nil, fmt.Errorf("%w: looking for %q: %w", ErrBad, name, err)
+		}
+	}
+	data, err := io.ReadAll(io.LimitReader(t, min(listed.Size, contract.MaxInstalled)))
+	if err != nil || contract.Sum(data) != listed.SHA256 {
+		return nil, fmt.Errorf("%w: %q does not have the bytes of its manifest", ErrBad, name)
+	}
+	return data, nil
 }

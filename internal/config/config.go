@@ -19,8 +19,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/peterbourgon/ff/v3"
-
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
@@ -61,9 +59,10 @@ func (b *Box) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&b.Fleet, "fleet", "", "`name` of the fleet this box belongs to")
 	fs.StringVar(&b.Channel, "channel", "", "`name` of the channel of component box, which says what this box runs")
 	fs.Int64Var(&b.Rate, "rate", 0, "`bytes` a second that all downloads together may take; 0 for no limit")
-	fs.DurationVar(&b.Poll, "poll", DefaultPoll, "how often the store is asked for news")
-	fs.DurationVar(&b.MinSoak, "min-soak", 0, "no soak is shorter than this")
-	fs.TextVar(&b.Window, "window", Window{}, "`time` in which updates may begin, such as 'Sun 02:00 3h'; default: always")
+	DurationFlag(fs, &b.Poll, "poll", DefaultPoll, "how often the store is asked for news")
+	DurationFlag(fs, &b.MinSoak, "min-soak", 0, "no soak is shorter than this")
+	b.Window = Window{}
+	fs.Var(&b.Window, "window", "`time` in which updates may begin, such as 'Sun 02:00 3h'; default: always")
 	fs.IntVar(&b.LogLines, "log-lines", defaultLogs,
 		"`number` of a failed service's last log lines that the operator sees; 0 for none")
 }
@@ -172,6 +171,8 @@ func promote(set *flag.FlagSet, s contract.Section, strict bool) error {
 		known := set.Lookup(name) != nil && !slices.Contains(unpromotable, name)
 		switch {
 		case given[name]:
+		case known && strict && Portable(key, value) != value:
+			return outcome.Config("%s: a setup must have %q as %q", key, value, Portable(key, value))
 		case known:
 			if err := set.Set(name, value); err != nil {
 				return outcome.Config("%s: %w", key, Unfit(set.Lookup(name).Value, value, err))
@@ -213,14 +214,14 @@ func owner(root layout.Root) (b Box, there bool, _ error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return b, false, err
 	}
-	eachSetting(data, func(key, value string) {
-		switch flagOf(key) {
+	for s := range settings(data) {
+		switch flagOf(s.key) {
 		case "label":
-			b.Label = value
+			b.Label = s.value
 		case "channel":
-			b.Channel = value
+			b.Channel = s.value
 		}
-	})
+	}
 	b.Label, err = labelOr(b.Label)
 	return b, data != nil, err
 }
@@ -250,7 +251,14 @@ func flagOf(key string) string {
 }
 
 // OperatorKeys are the settings that an operator's machine keeps for a deployment.
-var OperatorKeys = []string{"store", "key", "releases", "vendor-key", "console"}
+var OperatorKeys = []string{"store", "key", "releases", "vendor-key", "console", "owners", "builders", "viewers"}
+
+// RoleKeys are those of them that say who gets a role by a console's single sign-on.
+var RoleKeys = map[contract.Role]string{
+	contract.RoleOwner:  "owners",
+	contract.RoleBuild:  "builders",
+	contract.RoleViewer: "viewers",
+}
 
 // Key returns the name of a flag in files and in the environment.
 func Key(name string) string {
@@ -361,8 +369,8 @@ func (c Component) check(name contract.Component, path string) error {
 		return outcome.Config("the owner of this box wants no component %q: %q says SLUICE_CHANNEL=%s: %w", name, path,
 			contract.NoChannel, fs.ErrNotExist)
 	case c.Channel == "" && !c.Pinned:
-		return outcome.Config("this box does not follow component %q: nobody promotes that, and there is no %q: %w", name,
-			path, fs.ErrNotExist)
+		return outcome.Config("this box does not follow component %q: nobody promotes that, and there is no %q with "+
+			"SLUICE_CHANNEL: %w", name, path, fs.ErrNotExist)
 	case !c.Channel.Valid():
 		return outcome.Config("%q: SLUICE_CHANNEL: %q is not the name of a channel", path, c.Channel)
 	}
@@ -417,17 +425,6 @@ func Gone(root layout.Root, name contract.Component) bool {
 	return unpromoted == nil || unsaid == nil
 }
 
-// Held reports whether the box's owner wants a component left alone.
-func Held(root layout.Root, name contract.Component) bool {
-	for _, p := range []layout.Place{layout.Hold, layout.HoldOf} {
-		// If the disk can't tell, nothing is installed.
-		if _, err := os.Lstat(root.Path(p, string(name))); !errors.Is(err, fs.ErrNotExist) {
-			return true
-		}
-	}
-	return false
-}
-
 func readLimited(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -446,33 +443,26 @@ func readLimited(path string, limit int64) ([]byte, error) {
 func parse(set *flag.FlagSet, path string, data []byte) error {
 	given := map[string]bool{}
 	set.Visit(func(f *flag.Flag) { given[f.Name] = true })
-	seen, n := map[string]bool{}, 0
-	for line := range strings.Lines(string(data)) {
-		n++
-		var wrong error
-		if ff.EnvParser(strings.NewReader(line), func(key, value string) error {
-			name := flagOf(key)
-			f := set.Lookup(name)
-			switch {
-			case !strings.HasPrefix(key, EnvPrefix+"_"):
-				wrong = fmt.Errorf("unknown key %q: keys begin with %s_", key, EnvPrefix)
-			case seen[key]:
-				wrong = fmt.Errorf("key %q is set twice", key)
-			case f == nil:
-				wrong = Unknown(key, names(set))
-			case !given[name]:
-				if err := set.Set(name, value); err != nil {
-					wrong = fmt.Errorf("%s: %w", key, Unfit(f.Value, value, err))
-				}
+	seen := map[string]bool{}
+	for s, err := range settings(data) {
+		f := set.Lookup(flagOf(s.key))
+		switch {
+		case err != nil:
+		case !strings.HasPrefix(s.key, EnvPrefix+"_"):
+			err = fmt.Errorf("unknown key %q: keys begin with %s_", s.key, EnvPrefix)
+		case seen[s.key]:
+			err = fmt.Errorf("key %q is set twice", s.key)
+		case f == nil:
+			err = Unknown(s.key, names(set))
+		case !given[f.Name]:
+			if err = set.Set(f.Name, s.value); err != nil {
+				err = fmt.Errorf("%s: %w", s.key, Unfit(f.Value, s.value, err))
 			}
-			seen[key] = true
-			return nil
-		}) != nil {
-			wrong = fmt.Errorf("%q must be %s_KEY=VALUE", strings.TrimSpace(line), EnvPrefix)
 		}
-		if wrong != nil {
-			return outcome.Config("%w", contract.In(path, &contract.Mistake{Line: n, Err: wrong}))
+		if err != nil {
+			return outcome.Config("%w", contract.In(path, &contract.Mistake{Line: s.line, Err: err}))
 		}
+		seen[s.key] = true
 	}
 	return nil
 }
@@ -495,7 +485,7 @@ func Unknown(key string, names []string) error {
 	return fmt.Errorf("there is no setting %s: see 'Keys of box.conf' in the guide", key)
 }
 
-// Unfit says why a flag can't have a value: of numbers, times and switches, package flag only says
+// Unfit says why a flag can't have a value: of numbers and switches, package flag only says
 // "parse error".
 func Unfit(v flag.Value, text string, err error) error {
 	getter, ok := v.(flag.Getter)
@@ -507,8 +497,6 @@ func Unfit(v flag.Value, text string, err error) error {
 		return fmt.Errorf("%q must be true or false", text)
 	case int, int64:
 		return fmt.Errorf("%q must be a whole number", text)
-	case time.Duration:
-		return fmt.Errorf("%q must be a time with its unit, such as 90s, 5m or 2h", text)
 	}
 	return err
 }

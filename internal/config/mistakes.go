@@ -1,12 +1,9 @@
 package config
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"io/fs"
-
-	"github.com/peterbourgon/ff/v3"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -36,11 +33,11 @@ func Salvage(root layout.Root, given Box) (Box, error) {
 	}
 	box := Box{Store: given.Store, Label: given.Label, Fleet: given.Fleet, Poll: DefaultPoll}
 	keys := map[string]*string{Key("store"): &box.Store, Key("label"): &box.Label, Key("fleet"): &box.Fleet}
-	eachSetting(data, func(key, value string) {
-		if setting, wanted := keys[key]; wanted {
-			*setting = cmp.Or(*setting, value)
+	for s, err := range settings(data) {
+		if field, wanted := keys[s.key]; wanted && err == nil {
+			*field = cmp.Or(*field, s.value)
 		}
-	})
+	}
 	if _, err := contract.Parse[contract.Label](box.Fleet); err != nil {
 		box.Fleet = ""
 	}
@@ -48,14 +45,4 @@ func Salvage(root layout.Root, given Box) (Box, error) {
 		return Box{}, outcome.Config("it takes %s and %s to report that", Key("store"), Key("label"))
 	}
 	return box, box.checkNames()
-}
-
-// eachSetting calls found for every line of the form KEY=VALUE, and skips the others.
-func eachSetting(data []byte, found func(key, value string)) {
-	for line := range bytes.Lines(data) {
-		_ = ff.EnvParser(bytes.NewReader(line), func(key, value string) error {
-			found(key, value)
-			return nil
-		})
-	}
 }

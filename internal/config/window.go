@@ -2,11 +2,7 @@ package config
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
-	"regexp"
-	"strconv"
-	"strings"
 	"time"
 
 	"sluice/internal/contract"
@@ -15,9 +11,8 @@ import (
 	"sluice/internal/reason"
 )
 
-// A Window says when rolls may begin, by the clock on the wall of the box: `Sun 02:00 3h`. The days
-// are as in systemd.time(7): `Sat,Sun` or `Mon..Fri`, and without any it is every day. The zero
-// value is always open.
+// A Window says when rolls may begin, by the clock on the wall of the box: `Sun 02:00 3h`. Without days
+// it is every day. The zero value is always open.
 type Window struct {
 	text       string
 	days       [7]bool // by time.Weekday
@@ -29,55 +24,6 @@ const (
 	day  = 24 * 60
 	week = 7 * day
 )
-
-var (
-	dayNames   = []string{"Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"}
-	someDays   = strings.ReplaceAll(`D(?:\.\.D)?`, "D", "(?:"+strings.Join(dayNames, "|")+")")
-	windowForm = regexp.MustCompile(`^(?:(` + someDays + `(?:,` + someDays + `)*) )?([01]\d|2[0-3]):([0-5]\d) (\w+)$`)
-)
-
-// UnmarshalText reads a window.
-func (w *Window) UnmarshalText(b []byte) error {
-	m := windowForm.FindSubmatch(b)
-	if m == nil {
-		return fmt.Errorf("%q is no window: it must be days, start and length, as in 'Sun 02:00 3h', 'Mon..Fri 22:30 90m', "+
-			"or '02:00 3h' for every day", b)
-	}
-	length, err := time.ParseDuration(string(m[4]))
-	if err != nil || length < time.Minute || length > day*time.Minute || length%time.Minute != 0 {
-		return fmt.Errorf("%q is no length of a window: it must be whole minutes, from 1m to 24h", m[4])
-	}
-	hour, _ := strconv.Atoi(string(m[2]))
-	minute, _ := strconv.Atoi(string(m[3]))
-	*w = Window{text: string(b), at: hour*60 + minute, length: int(length / time.Minute)}
-	if len(m[1]) == 0 {
-		w.days = [7]bool{true, true, true, true, true, true, true}
-		return nil
-	}
-	for days := range strings.SplitSeq(string(m[1]), ",") {
-		first, last, span := strings.Cut(days, "..")
-		if !span {
-			last = first
-		}
-		d := weekday(first)
-		for w.days[d] = true; d != weekday(last); w.days[d] = true {
-			d = (d + 1) % len(dayNames)
-		}
-	}
-	return nil
-}
-
-func weekday(name string) int {
-	for i, n := range dayNames {
-		if n == name {
-			return i
-		}
-	}
-	return 0 // the form allows no other
-}
-
-// MarshalText writes the window.
-func (w Window) MarshalText() ([]byte, error) { return []byte(w.text), nil }
 
 // Length returns how long the window is open each time; 0 if it always is.
 func (w Window) Length() time.Duration { return time.Duration(w.length) * time.Minute }
@@ -123,7 +69,7 @@ func (w Window) ahead(t time.Time) time.Duration {
 // for: the owner of the box, or its window. An urgent one waits for no window; nor does component
 // box, which restarts nothing, and has to be able to correct a wrong window.
 func MayRoll(root layout.Root, name contract.Component, urgent bool, now time.Time) error {
-	if Held(root, name) {
+	if Held(root, name, now) {
 		return outcome.Defer(reason.Held, "the owner of this box has stopped updates: 'sluice resume' allows them")
 	}
 	if urgent || name == layout.Box {

@@ -111,7 +111,7 @@ func (c *Client) ask(ctx context.Context, method, path string, body io.Reader, s
 	}
 	if answer.StatusCode >= http.StatusMultipleChoices {
 		refused := &Refused{HTTP: answer.StatusCode}
-		if json.Unmarshal(data, &refused.Answer) != nil || refused.Text == "" {
+		if contract.DecodeLenient(data, &refused.Answer) != nil || refused.Text == "" {
 			refused.Answer = Answer{Status: outcome.ExitFailed, Text: fmt.Sprintf("%s answers %s: is there a console?", c.URL,
 				answer.Status)}
 		}
@@ -120,7 +120,7 @@ func (c *Client) ask(ctx context.Context, method, path string, body io.Reader, s
 	if into == nil {
 		return nil
 	}
-	return json.Unmarshal(data, into)
+	return contract.DecodeLenient(data, into)
 }
 
 // Me returns who the console knows the caller as.

@@ -15,8 +15,8 @@ import (
 
 // An Order is a command line to run.
 type Order struct {
-	Args     []string `json:"args"`     // one with UploadPrefix stands for a file that was uploaded
-	Terminal [3]bool  `json:"terminal"` // which of standard input, output and error are one
+	Args     []string `json:"args" max:"maxFleet"` // one with UploadPrefix stands for a file that was uploaded
+	Terminal [3]bool  `json:"terminal"`            // which of standard input, output and error are one
 	Columns  uint16   `json:"columns"`
 	Rows     uint16   `json:"rows"`
 	Plain    bool     `json:"plain"` // without colour

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +27,8 @@ var (
 	digest = Digest(strings.Repeat("ab", 32))
 	tuple  = Tuple{"stable", "1.0.0", at}
 	keys   = BoxKeys{bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)}
+	terms  = Terms{Schema: One, Deployment: deployment, Key: keys.Heartbeat, Name: "lab", Uses: 2, Kind: "stable", At: at,
+		ExpiresAt: at, Trust: 1, TrustSHA256: digest, Floors: Floors{{"box", "stable"}: at, {"edge", "stable"}: at}}
 )
 
 const deployment DeploymentID = "abcdefghijklmnopqrstuvwxyz"
@@ -131,7 +134,7 @@ func TestGolden(t *testing.T) {
 			return Spoken.DecodeReceipt(b)
 		}},
 		"bakes-1.0": record(Bakes{One, map[Target]Bake{{"edge", "stable"}: {sampleEntry, 60000}}}),
-		"turn-1.0":  record(Turn{One, tuple, 5000, &Pause{true, at, "ann@example.com"}}),
+		"turn-1.0":  record(Turn{One, tuple, 5000, &Pause{On: true, At: at, By: "ann@example.com"}}),
 		"envelope-1.0": {encode: sampleEnvelope().Encode, decode: func(b []byte) (any, error) {
 			return Spoken.DecodeEnvelope(b)
 		}},
@@ -178,8 +181,23 @@ func TestGolden(t *testing.T) {
 		"trust-expires-1.0": {encode: sampleTrust(at).Encode, decode: func(b []byte) (any, error) {
 			return Spoken.DecodeTrust(b)
 		}},
-		"enrolment-1.0": {encode: Enrolment{One, deployment, at, EnrolmentPayload{One, "box-1", keys}}.Encode,
+		"enrolment-1.0": {encode: Enrolment{One, deployment, at, EnrolmentPayload{One, "box-1", keys, ""}}.Encode,
 			decode: func(b []byte) (any, error) { return Spoken.DecodeEnrolment(b) }},
+		"enrolment-1.1": {encode: Enrolment{One, deployment, at, EnrolmentPayload{One, "box-1", keys, digest}}.Encode,
+			decode: func(b []byte) (any, error) { return Spoken.DecodeEnrolment(b) }},
+		// Invitations that are out pin these bytes.
+		"terms-1.0": {encode: terms.Encode, decode: func(b []byte) (any, error) { return Spoken.DecodeTerms(b) }},
+		"invitations-1.0": {encode: Invitations{One, deployment, at, InvitationsPayload{One,
+			map[Digest]Invitation{terms.ID(): {terms, InvitationUsed, at}},
+			map[string]Digest{"https://door.example.com": digest}}}.Encode,
+			decode: func(b []byte) (any, error) { return Spoken.DecodeInvitations(b) }},
+		"acts-1.0": {encode: Acts{One, deployment, at, ActsPayload{One, []Act{
+			{At: at, By: "ann", Kind: ActUserLetIn, Names: []Label{"ci"}, Role: RoleBuild, Only: []Target{{"edge", "canary"}}},
+			{At: at, By: "ann", Kind: ActInvited, Names: []Label{"lab"}, Channel: "stable", Uses: 2},
+			{At: at, By: "ann", Kind: ActBoxesAccepted, Names: []Label{"box-1"}, More: 1},
+			{At: at, By: "ci", Kind: ActPaused, Component: "edge", Channel: "canary", Version: "1.0.0"},
+			{At: at, By: "ann@laptop", Kind: ActTrustPublished, Trust: 2}}}}.Encode,
+			decode: func(b []byte) (any, error) { return Spoken.DecodeActs(b) }},
 		"boxes-1.0": {encode: Boxes{One, deployment, at,
 			BoxesPayload{One, map[Label]AcceptedBox{"box-1": {keys, at, ""}}, map[Digest]Time{keys.Digest(): at}}}.Encode,
 			decode: func(b []byte) (any, error) { return Spoken.DecodeBoxes(b) }},
@@ -218,7 +236,7 @@ func TestGolden(t *testing.T) {
 			h.Components["edge"] = ComponentStatus{Channel: "stable", Running: "1.0.0", Target: "1.0.0", Result: &r}
 			return h.Encode()
 		}, decode: func(b []byte) (any, error) { return Spoken.DecodeHeartbeat(b) }},
-		"manifest-values-1.0": {encode: valued(map[string]Value{"PORT": {"8080", "[0-9]{1,5}", false}, "KEY": {}},
+		"manifest-values-1.0": {encode: valued(map[string]Value{"PORT": {new("8080"), "[0-9]{1,5}", false}, "KEY": {}},
 			Probe{TCP: "127.0.0.1:${PORT}"}).Encode, decode: func(b []byte) (any, error) {
 			return Spoken.DecodeManifest(b)
 		}},
@@ -446,8 +464,10 @@ func TestPointerRules(t *testing.T) {
 		"another component's key": func(p *Pointer) { setKey(p, "bootstrap/other/1.0.0/x") },
 		"a key that climbs":       func(p *Pointer) { setKey(p, "bootstrap/edge/1.0.0/../x") },
 		"an escape in a key":      func(p *Pointer) { setKey(p, "bootstrap/edge/1.0.0/%2e") },
-		"too long a history":      func(p *Pointer) { p.Payload.History = make([]Release, 11) },
-		"too long a spread":       func(p *Pointer) { p.Payload.Spread = MaxSpread + 1 },
+		"too long a history": func(p *Pointer) {
+			p.Payload.History = slices.Repeat([]Release{p.Payload.Current}, MaxHistory+1)
+		},
+		"too long a spread": func(p *Pointer) { p.Payload.Spread = MaxSpread + 1 },
 		"expiry before the refresh": func(p *Pointer) {
 			p.Payload.RefreshedAt, p.Payload.ExpiresAt = at, At(at.Add(-1))
 		},
@@ -468,7 +488,8 @@ func TestPointerRules(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := samplePointer()
 			change(&p)
-			golden.Verbatim(t, p.check())
+			_, err := Spoken.DecodePointer(p.Encode())
+			golden.Verbatim(t, err)
 		})
 	}
 }

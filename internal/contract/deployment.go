@@ -28,9 +28,9 @@ type Deployment struct {
 	Fleet      string                `json:"fleet"`
 	Label      Label                 `json:"label,omitzero"`
 	Trust      Envelope              `json:"trust"`
-	Components map[Component]Channel `json:"components"`
+	Components map[Component]Channel `json:"components" max:"MaxComponents"`
 	// Floors has the newest promotes that the operator knew. A new box has seen none.
-	Floors Floors `json:"floors,omitzero"`
+	Floors Floors `json:"floors,omitzero" max:"maxListed"`
 	// Enrolment is the seed of the key with which a new box vouches for its own keys. It
 	// lets a box be heard, and nothing more.
 	Enrolment []byte `json:"enrolment"`
@@ -39,12 +39,8 @@ type Deployment struct {
 // DecodeDeployment reads a deployment. It does not check the signatures of its trust document.
 func (s Speaks) DecodeDeployment(data []byte) (Deployment, error) {
 	d, err := plain[Deployment](s, TrustLadder, data, MaxEnvelope)
-	switch n := len(d.Components); {
-	case err != nil:
-	case len(d.Enrolment) != keySize:
+	if err == nil && len(d.Enrolment) != keySize {
 		err = fmt.Errorf("reading a deployment: its enrolment key has %d bytes, not %d", len(d.Enrolment), keySize)
-	case n > MaxComponents:
-		err = fmt.Errorf("reading a deployment: it has %d components, but a box can follow at most %d", n, MaxComponents)
 	}
 	return d, err
 }
@@ -52,8 +48,8 @@ func (s Speaks) DecodeDeployment(data []byte) (Deployment, error) {
 // Encode writes a deployment.
 func (d Deployment) Encode() []byte { return encode(d) }
 
-// An Enrolment is what a box says about itself once, signed with the deployment's enrolment
-// key: whoever has the deployment file can say it.
+// An Enrolment is what a box says about itself once, signed with the deployment's enrolment key or with that of
+// an invitation: whoever has the deployment file, or that invitation, can say it.
 type Enrolment struct {
 	Envelope   Step             `json:"envelope"`
 	Deployment DeploymentID     `json:"deployment"`
@@ -66,6 +62,7 @@ type EnrolmentPayload struct {
 	Schema Step  `json:"schema"`
 	Label  Label `json:"label"`
 	BoxKeys
+	Token Digest `json:"token,omitzero" since:"1.1"` // of the one that an invited box has made for a door
 }
 
 // BoxKeys are the public keys of a box.
@@ -118,8 +115,11 @@ func (k BoxKeys) takesSecrets() error {
 	return err
 }
 
-// Encode writes an enrolment.
-func (e Enrolment) Encode() []byte { return encode(e) }
+// Encode writes an enrolment, with the lowest version that has all it uses.
+func (e Enrolment) Encode() []byte {
+	e.Payload.Schema = lowest(e).step
+	return encode(e)
+}
 
 // Boxes lists the boxes that an operator has accepted: only their word counts.
 type Boxes struct {
@@ -132,10 +132,10 @@ type Boxes struct {
 // A BoxesPayload is the part that only the list of boxes has.
 type BoxesPayload struct {
 	Schema Step                  `json:"schema"`
-	Boxes  map[Label]AcceptedBox `json:"boxes"`
+	Boxes  map[Label]AcceptedBox `json:"boxes" max:"maxFleet"`
 	// Forgotten has the digests of keys that never count again: whoever has such a box could
-	// otherwise put its enrolment back.
-	Forgotten map[Digest]Time `json:"forgotten,omitzero"`
+	// otherwise put its enrolment back. The ids of invitations that are spent or withdrawn are among them.
+	Forgotten map[Digest]Time `json:"forgotten,omitzero" max:"maxFleet"`
 }
 
 // An AcceptedBox is one box of the list.

@@ -123,7 +123,10 @@ policy rollout waves bake witnesses pause changes ungrouped left group rolling d
 deltas data links urgent expires_at refreshed_at version_command version_text units gate needs reads enable inert
 restart quiesce inputs pass_within soak probes tcp http status exec good proved result journal trial
 front label floors only twin forgotten values default pattern unfit before reload with_data returns downloaded
-watch unit text failures passed_at passed_uptime_ms`)
+watch unit text failures passed_at passed_uptime_ms token uses ended ended_at authorities`)
+
+// isAct reports whether an object is an act, which may do without members that other documents need.
+func isAct(n *tree) bool { return slices.Contains(n.names, "by") && slices.Contains(n.names, "kind") }
 
 // fixed reports whether all members of an object are of its form: those of a map
 // are data.
@@ -199,7 +202,7 @@ var mutations = []mutation{
 		n, ok := pick(r, root.all(fixed))
 		if ok {
 			i := r.IntN(len(n.names))
-			if slices.Contains(optional, n.names[i]) {
+			if slices.Contains(optional, n.names[i]) || isAct(n) && n.names[i] != "at" && n.names[i] != "by" {
 				return false
 			}
 			n.names, n.kids = slices.Delete(n.names, i, i+1), slices.Delete(n.kids, i, i+1)

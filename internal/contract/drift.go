@@ -15,7 +15,7 @@ type Drift struct {
 	At         Time       `json:"at"`
 	Applied    Time       `json:"applied,omitzero"` // when the build was applied that the refs are of
 	SetDamaged bool       `json:"set_damaged"`
-	Refs       []DriftRef `json:"refs"`
+	Refs       []DriftRef `json:"refs" max:"maxListed"`
 }
 
 // A NodeState says how a node of the good build is.

@@ -87,7 +87,8 @@ func FuzzRecords(f *testing.F) {
 
 // What is signed, and what boxes are enrolled with and publish.
 func FuzzDecode(f *testing.F) {
-	seed(f, "pointer", "trust", "envelope", "heartbeat", "deployment", "enrolment", "boxes")
+	seed(f, "pointer", "trust", "envelope", "heartbeat", "deployment", "enrolment", "boxes", "invitations", "terms",
+		"acts")
 	f.Add([]byte(`{"payloadType":"x","payload":"","signatures":[]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if p, err := Spoken.DecodePointer(data); err == nil {
@@ -130,6 +131,24 @@ func FuzzDecode(f *testing.F) {
 			again(t, "boxes", x.Encode, func(b []byte) ([]byte, error) {
 				x, err := Spoken.DecodeBoxes(b)
 				return x.Encode(), err
+			})
+		}
+		if list, err := Spoken.DecodeInvitations(data); err == nil {
+			again(t, "invitations", list.Encode, func(b []byte) ([]byte, error) {
+				list, err := Spoken.DecodeInvitations(b)
+				return list.Encode(), err
+			})
+		}
+		if list, err := Spoken.DecodeActs(data); err == nil {
+			again(t, "acts", list.Encode, func(b []byte) ([]byte, error) {
+				list, err := Spoken.DecodeActs(b)
+				return list.Encode(), err
+			})
+		}
+		if terms, err := Spoken.DecodeTerms(data); err == nil {
+			again(t, "terms", terms.Encode, func(b []byte) ([]byte, error) {
+				terms, err := Spoken.DecodeTerms(b)
+				return terms.Encode(), err
 			})
 		}
 		if k, err := Spoken.DecodeTokens(data, MaxEnvelope); err == nil {

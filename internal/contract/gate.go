@@ -19,7 +19,7 @@ const MaxProbes = 16
 type Gate struct {
 	PassWithin Duration `json:"pass_within,omitzero"`
 	Soak       Duration `json:"soak,omitzero"`
-	Probes     []Probe  `json:"probes,omitzero"`
+	Probes     []Probe  `json:"probes,omitzero" max:"MaxProbes"`
 }
 
 // HearsStore is the time within which the box must hear its store; 0: it is not asked.
@@ -42,7 +42,7 @@ type Probe struct {
 	TCP    string   `json:"tcp,omitzero"`
 	HTTP   string   `json:"http,omitzero"`
 	Status int      `json:"status,omitzero"` // of HTTP; 200 to 399, if left out
-	Exec   []string `json:"exec,omitzero"`
+	Exec   []string `json:"exec,omitzero" max:"maxListed"`
 	Store  Duration `json:"store,omitzero"` // within which the box must hear its store
 
 	Watch Watch  `json:"watch,omitzero" since:"1.2"` // what becomes of it after the soak
@@ -105,8 +105,8 @@ func (m Manifest) checkGate() error {
 	}
 	defaults := map[string]string{}
 	for name, v := range m.Values {
-		if v.Default != "" {
-			defaults[name] = v.Default
+		if v.Default != nil {
+			defaults[name] = *v.Default
 		}
 	}
 	_, err := m.With(defaults)
@@ -168,7 +168,7 @@ func (m Manifest) checkWatch(p Probe) error {
 func loopback(hostport string) error {
 	a, err := netip.ParseAddrPort(hostport)
 	if err != nil || !a.Addr().IsLoopback() {
-		return fmt.Errorf("probe of %q: it must be a loopback address and a port", clip(hostport))
+		return fmt.Errorf("probe of %q: it must be a loopback address and a port, such as 127.0.0.1:8080", clip(hostport))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ package contract
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,6 +34,9 @@ const (
 	BoxesLadder     Ladder = "boxes"
 	SetupLadder     Ladder = "setup"
 	ReceiptLadder   Ladder = "receipt" // a heartbeat lists it only once its box has written and read one
+
+	InvitationsLadder Ladder = "invitations"
+	ActsLadder        Ladder = "acts"
 )
 
 var ladderForm = spelling{small, small, 32}
@@ -88,7 +92,8 @@ type Speaks map[Ladder][]Step
 var Spoken = Speaks{
 	EnvelopeLadder: {{1, 0}}, PointerLadder: {{1, 4}}, ManifestLadder: {{1, 2}}, HintLadder: {{1, 0}},
 	HeartbeatLadder: {{1, 0}}, RecordsLadder: {{1, 1}}, TrustLadder: {{1, 0}},
-	EnrolmentLadder: {{1, 0}}, BoxesLadder: {{1, 0}}, SetupLadder: {{1, 1}}, ReceiptLadder: {{1, 0}},
+	EnrolmentLadder: {{1, 1}}, BoxesLadder: {{1, 0}}, SetupLadder: {{1, 1}}, ReceiptLadder: {{1, 0}},
+	InvitationsLadder: {{1, 0}}, ActsLadder: {{1, 0}},
 }
 
 // heard has what builds said that they speak, by its JSON. All boxes of a release say the same, and to read it takes a
@@ -115,7 +120,8 @@ func (s *Speaks) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 		return nil
 	}
 	said, read := string(text), map[Ladder][]Step{}
-	if _, err := strictDecode([]byte(said), &read); err != nil {
+	f := structForms{}.formOf(reflect.TypeOf(read), "maxListed,maxListed")
+	if _, err := strictDecodeAs(f, []byte(said), &read); err != nil {
 		return err
 	}
 	*s = read
@@ -187,7 +193,7 @@ func probe(data []byte, names ...string) (Step, bool) {
 		return s, false
 	}
 	member, ok := find(data, names...)
-	return s, ok && json.Unmarshal(member, &s) == nil
+	return s, ok && member.Kind() == '"' && len(member) <= maxText && json.Unmarshal(member, &s) == nil
 }
 
 // decode reads a document. names leads to the member with its version. The document

@@ -23,28 +23,23 @@ func (m Manifest) checkLinks() error {
 	if len(m.Links) == 0 {
 		return nil
 	}
-	files, folders := map[string]bool{}, map[string]bool{}
-	above := func(p string) {
-		for dir := path.Dir(p); dir != "."; dir = path.Dir(dir) {
-			folders[dir] = true
-		}
-	}
-	links := slices.Sorted(maps.Keys(m.Links))
+	files := map[string]bool{}
 	for _, f := range m.Files {
 		files[f.Path] = true
-		above(f.Path)
 	}
+	links := slices.Sorted(maps.Keys(m.Links))
 	for _, at := range links {
 		if err := CheckPath(at); err != nil {
 			return err
 		}
-		above(at)
 	}
+	paths := sortedPaths(slices.AppendSeq(slices.Clone(links), maps.Keys(files)))
+	slices.Sort(paths)
 	for _, at := range links {
 		switch {
 		case !MayLink(at):
 			return fmt.Errorf("%q can't be a link: put the file itself there", at)
-		case files[at], folders[at]:
+		case files[at], paths.hasFolder(at):
 			return fmt.Errorf("%q is listed twice, as a link and as a file or a folder", at)
 		}
 		to := at
@@ -58,12 +53,12 @@ func (m Manifest) checkLinks() error {
 			}
 			to = path.Join(path.Dir(to), in)
 		}
-		if !files[to] && !folders[to] {
+		if !files[to] && !paths.hasFolder(to) {
 			return fmt.Errorf("the link %q leads to %q, which is no file or folder of the bundle", at, clip(to))
 		}
 	}
 	for file := range files {
-		if folders[file] {
+		if paths.hasFolder(file) {
 			return fmt.Errorf("%q is both a file and a folder", file)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -16,6 +17,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+
+	"sluice/internal/plaintext"
 )
 
 // Limits of a bundle.
@@ -26,6 +29,8 @@ const (
 	MaxInstalled = int64(512 << 20) // bytes of a file that has a place outside of the set: it is read whole
 	MaxPathLen   = 255              // bytes of a path in a bundle
 	MaxGate      = Duration(15 * time.Minute)
+
+	maxInputs = 4 * MaxFiles // inputs of a service: links give a file several paths
 )
 
 // ManifestName is the first entry of every bundle and stands in every set.
@@ -53,16 +58,16 @@ type Manifest struct {
 	Component      Component           `json:"component"`
 	Version        Version             `json:"version"`
 	Platform       Platform            `json:"platform"`
-	Files          []File              `json:"files"`
-	Links          map[string]string   `json:"links,omitzero" since:"1.1"` // symbolic links, and what each has in it
-	VersionCommand []string            `json:"version_command,omitzero"`
+	Files          []File              `json:"files" max:"MaxFiles"`
+	Links          map[string]string   `json:"links,omitzero" since:"1.1" max:"MaxFiles"` // symbolic, with their targets
+	VersionCommand []string            `json:"version_command,omitzero" max:"maxListed"`
 	VersionText    string              `json:"version_text,omitzero"`
 	Units          Units               `json:"units,omitzero"`
 	Gate           Gate                `json:"gate,omitzero"`
-	Needs          map[Component]OneOf `json:"needs,omitzero"`
-	Values         map[string]Value    `json:"values,omitzero"`
-	Data           Data                `json:"data,omitzero" since:"1.1"`
-	Reads          map[Ladder]Step     `json:"reads,omitzero"` // component sluice: the record versions it reads
+	Needs          map[Component]OneOf `json:"needs,omitzero" max:"maxNeeds,maxNeeded"`
+	Values         map[string]Value    `json:"values,omitzero" max:"MaxValues"`
+	Data           Data                `json:"data,omitzero" since:"1.1" max:"MaxRecord"`
+	Reads          map[Ladder]Step     `json:"reads,omitzero" max:"maxListed"` // sluice: the record versions it reads
 }
 
 // A File is one file of a build.
@@ -95,20 +100,20 @@ func (m Mode) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%04o", ui
 
 // Units says what the box does with a build's units.
 type Units struct {
-	Enable  []string  `json:"enable,omitzero"` // enabled after the gate
-	Inert   []string  `json:"inert,omitzero"`  // installed, but not enabled
-	Restart []Restart `json:"restart,omitzero"`
-	Quiesce []string  `json:"quiesce,omitzero"` // stopped before anything changes
+	Enable  []string  `json:"enable,omitzero" max:"maxListed"` // enabled after the gate
+	Inert   []string  `json:"inert,omitzero" max:"maxListed"`  // installed, but not enabled
+	Restart []Restart `json:"restart,omitzero" max:"maxListed"`
+	Quiesce []string  `json:"quiesce,omitzero" max:"maxListed"` // stopped before anything changes
 }
 
 // A Restart is a unit that is restarted if one of its inputs, or a component that the build needs, has changed.
 // Its lists have no folders: `sluice bundle` puts their files in their place.
 type Restart struct {
 	Unit   string   `json:"unit"`
-	Inputs []string `json:"inputs,omitzero"` // all files, if left out
+	Inputs []string `json:"inputs,omitzero" max:"maxInputs"` // all files, if left out
 	// Reload are files, and components in needs, that the service reads anew when it is told to: if nothing else
 	// has changed, it goes on running.
-	Reload []string `json:"reload,omitzero" since:"1.1"`
+	Reload []string `json:"reload,omitzero" since:"1.1" max:"maxInputs"`
 }
 
 // DecodeManifest reads a manifest and checks its rules.
@@ -117,6 +122,11 @@ func (s Speaks) DecodeManifest(data []byte) (Manifest, error) {
 	if err := s.decode(ManifestLadder, data, MaxManifest, &m, "schema"); err != nil {
 		return m, err
 	}
+	if m.Schema.before(NoveltiesSince) {
+		if err := m.withoutNovelties(); err != nil {
+			return m, fmt.Errorf("reading a %s document: %w", ManifestLadder, err)
+		}
+	}
 	if err := m.Check(); err != nil {
 		return m, fmt.Errorf("reading the manifest of %s %s: %w", m.Component, m.Version, err)
 	}
@@ -124,7 +134,13 @@ func (s Speaks) DecodeManifest(data []byte) (Manifest, error) {
 }
 
 // Encode writes a manifest.
-func (m Manifest) Encode() []byte { m.Schema = lowest(m).step; return encode(m) }
+func (m Manifest) Encode() []byte {
+	m.Schema = lowest(m).step
+	if len(m.Novelties()) > 0 {
+		m.Schema = m.Schema.Max(NoveltiesSince)
+	}
+	return encode(m)
+}
 
 // File returns the file at path, or the one to which links lead there.
 func (m Manifest) File(path string) (File, bool) {
@@ -178,8 +194,7 @@ func (m Manifest) hasBin() bool {
 }
 
 func (m Manifest) checkFiles() error {
-	folded := map[string]string{} // every path and its folders, in lower case
-	folders := map[string]bool{}
+	folded := map[string]string{} // every path, by its lower case
 	var size int64
 	for _, f := range m.Files {
 		if err := CheckPath(f.Path); err != nil {
@@ -193,9 +208,6 @@ func (m Manifest) checkFiles() error {
 			return fmt.Errorf("%q is listed twice, as %q", f.Path, other)
 		}
 		folded[fold] = f.Path
-		for dir := path.Dir(fold); dir != "."; dir = path.Dir(dir) {
-			folders[dir] = true
-		}
 		if f.Size < 0 || f.Size > MaxUnpacked {
 			return fmt.Errorf("%q has a size of %d bytes", f.Path, f.Size)
 		}
@@ -206,12 +218,23 @@ func (m Manifest) checkFiles() error {
 			return err
 		}
 	}
-	for fold, name := range folded {
-		if folders[fold] {
-			return fmt.Errorf("%q is both a file and a folder", name)
+	folds := sortedPaths(slices.Sorted(maps.Keys(folded)))
+	for _, fold := range folds {
+		if folds.hasFolder(fold) {
+			return fmt.Errorf("%q is both a file and a folder", folded[fold])
 		}
 	}
 	return nil
+}
+
+// sortedPaths finds folders without a list of them: each path can name over a hundred.
+type sortedPaths []string
+
+// hasFolder reports whether any of the paths is in a folder.
+func (paths sortedPaths) hasFolder(folder string) bool {
+	prefix := folder + "/"
+	i, _ := slices.BinarySearch(paths, prefix)
+	return i < len(paths) && strings.HasPrefix(paths[i], prefix)
 }
 
 // CheckPath checks the path of a file in a bundle. An attacker could otherwise write
@@ -225,7 +248,7 @@ func CheckPath(p string) error {
 		return fmt.Errorf("path %q must be relative and clean, without %q", clip(p), "..")
 	}
 	// What can't be seen can hide: control characters, and those that turn the direction of a text.
-	if i := strings.IndexFunc(p, func(c rune) bool { return !unicode.IsPrint(c) }); i >= 0 || !utf8.ValidString(p) {
+	if i := strings.IndexFunc(p, func(c rune) bool { return !unicode.IsGraphic(c) }); i >= 0 || !utf8.ValidString(p) {
 		return fmt.Errorf("path %q has a character that can't be printed: rename the file", clip(p))
 	}
 	return nil
@@ -360,15 +383,25 @@ func (m Manifest) checkCommand(argv []string) error {
 }
 
 // DecodeRecipe reads the manifest.json from which a bundle is made. It may leave out the files,
-// which are found, and the schema and the platform.
+// which are found, and the schema and the platform. See respell for what else it may have.
 func (s Speaks) DecodeRecipe(data []byte, here Platform) (Manifest, error) {
 	var m Manifest
 	var members map[string]jsontext.Value
+	if len(data) > MaxManifest {
+		return m, &LimitError{"it", MaxManifest, "bytes"}
+	}
+	if data = plaintext.Clean(data); deeper(data, maxDepth) {
+		return m, errTooDeep
+	}
 	if err := json.Unmarshal(data, &members); err != nil {
 		return m, mistake(data, err)
 	}
 	if len(members) == 0 {
 		return m, errors.New("it says nothing: it needs at least component and version")
+	}
+	data, err := respell(data)
+	if err != nil {
+		return m, err
 	}
 	newest := One // the bundle gets the lowest that will do
 	for _, step := range s[ManifestLadder] {

@@ -16,17 +16,20 @@ import (
 
 // readers are how each golden document is read, by any build.
 var readers = map[string]func(Speaks, []byte) error{
-	"pointer":    func(s Speaks, b []byte) error { _, err := s.DecodePointer(b); return err },
-	"trust":      func(s Speaks, b []byte) error { _, err := s.DecodeTrust(b); return err },
-	"manifest":   func(s Speaks, b []byte) error { _, err := s.DecodeManifest(b); return err },
-	"hint":       func(s Speaks, b []byte) error { _, err := s.DecodeHint(b); return err },
-	"heartbeat":  func(s Speaks, b []byte) error { _, err := s.DecodeHeartbeat(b); return err },
-	"deployment": func(s Speaks, b []byte) error { _, err := s.DecodeDeployment(b); return err },
-	"enrolment":  func(s Speaks, b []byte) error { _, err := s.DecodeEnrolment(b); return err },
-	"boxes":      func(s Speaks, b []byte) error { _, err := s.DecodeBoxes(b); return err },
-	"envelope":   func(s Speaks, b []byte) error { _, err := s.DecodeEnvelope(b); return err },
-	"receipt":    func(s Speaks, b []byte) error { _, err := s.DecodeReceipt(b); return err },
-	"bakes":      readRecord[Bakes], "turn": readRecord[Turn],
+	"pointer":     func(s Speaks, b []byte) error { _, err := s.DecodePointer(b); return err },
+	"trust":       func(s Speaks, b []byte) error { _, err := s.DecodeTrust(b); return err },
+	"manifest":    func(s Speaks, b []byte) error { _, err := s.DecodeManifest(b); return err },
+	"hint":        func(s Speaks, b []byte) error { _, err := s.DecodeHint(b); return err },
+	"heartbeat":   func(s Speaks, b []byte) error { _, err := s.DecodeHeartbeat(b); return err },
+	"deployment":  func(s Speaks, b []byte) error { _, err := s.DecodeDeployment(b); return err },
+	"enrolment":   func(s Speaks, b []byte) error { _, err := s.DecodeEnrolment(b); return err },
+	"boxes":       func(s Speaks, b []byte) error { _, err := s.DecodeBoxes(b); return err },
+	"acts":        func(s Speaks, b []byte) error { _, err := s.DecodeActs(b); return err },
+	"invitations": func(s Speaks, b []byte) error { _, err := s.DecodeInvitations(b); return err },
+	"terms":       func(s Speaks, b []byte) error { _, err := s.DecodeTerms(b); return err },
+	"envelope":    func(s Speaks, b []byte) error { _, err := s.DecodeEnvelope(b); return err },
+	"receipt":     func(s Speaks, b []byte) error { _, err := s.DecodeReceipt(b); return err },
+	"bakes":       readRecord[Bakes], "turn": readRecord[Turn],
 	"seen": readRecord[Seen], "applied": readRecord[Applied], "staged": readRecord[Staged],
 	"versions": readRecord[Versions],
 	"journal":  readRecord[Journal], "drift": readRecord[Drift], "trial": readRecord[Trial], "result": readRecord[Result],
@@ -42,10 +45,12 @@ func readRecord[T Record](s Speaks, b []byte) error {
 // ladderOf is the ladder that the documents of a name stand on.
 func ladderOf(name string) Ladder {
 	switch name {
-	case "pointer", "trust", "manifest", "hint", "heartbeat", "envelope", "enrolment", "boxes", "receipt":
+	case "pointer", "trust", "manifest", "hint", "heartbeat", "envelope", "enrolment", "boxes", "receipt", "acts":
 		return Ladder(name)
 	case "deployment":
 		return TrustLadder
+	case "invitations", "terms":
+		return InvitationsLadder
 	}
 	return RecordsLadder
 }
@@ -155,7 +160,7 @@ func TestMatrix(t *testing.T) {
 	reads := map[string][]string{"1.0 only": {"1.0"}, "1.2 and 2.0": {"1.0", "1.1", "1.2", "2.0"}, "2.1 only": {"2.0"}}
 	// Of everything else, this build reads 1.0.
 	this := map[Ladder][]string{PointerLadder: {"1.0", "1.1", "1.2", "1.3", "1.4"}, ManifestLadder: {"1.0", "1.1", "1.2"},
-		RecordsLadder: {"1.0", "1.1"}}
+		RecordsLadder: {"1.0", "1.1"}, EnrolmentLadder: {"1.0", "1.1"}}
 	// judge wants no error for a step that is read. Otherwise it wants that of Check: see TestVersionCheck.
 	judge := func(t *testing.T, what string, read bool, ofCheck, err error) {
 		t.Helper()

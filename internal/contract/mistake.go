@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"strings"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+
+	"sluice/internal/plaintext"
 )
 
 // A Mistake is what is wrong in a text that a person may have written, and in which line.
@@ -63,6 +66,7 @@ func Locate(data []byte, err error) error {
 	if !errors.As(err, &f) {
 		return err
 	}
+	data = plaintext.Clean(data) // as DecodeRecipe has read it
 	d := jsontext.NewDecoder(bytes.NewBuffer(data))
 	for line, best := 1, -1; ; {
 		begin := next(d)
@@ -80,6 +84,9 @@ type misplaced struct {
 	offset int64
 	error
 }
+
+// lastComma matches a comma behind the last item of a list or an object.
+var lastComma = regexp.MustCompile(`^,\s*([]}])`)
 
 // mistake returns an error of the decoder as a Mistake. The JSON library speaks of Go's types and of
 // bytes, which tell nothing to whoever has written the document.
@@ -100,13 +107,19 @@ func mistake(data []byte, err error) error {
 	n := min(max(int(at.offset), 0), len(data))
 	before, after := bytes.TrimSpace(data[:n]), data[n:]
 	switch {
+	case len(bytes.TrimSpace(data)) == 0:
+		at.error = errors.New("it is empty")
 	case syntax == nil:
 	case errors.Is(err, jsontext.ErrDuplicateName):
 		at.error = fmt.Errorf("%s is there twice", place(syntax.JSONPointer))
-	case len(before) == 0 && len(after) == 0:
-		at.error = errors.New("it is empty")
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		at.error = errors.New("it ends too early: a quote or a bracket is not closed")
+	case lastComma.Match(after):
+		at.error = fmt.Errorf("there is a comma too many before %q", lastComma.FindSubmatch(after)[1])
+	case bytes.IndexAny(after, "/#") == 0:
+		at.error = errors.New("JSON has no comments: remove this one")
+	case bytes.IndexAny(after, "'“”„‘’") == 0:
+		at.error = errors.New(`JSON has only one kind of quotes: type " in the place of these`)
 	case strings.Contains(syntax.Err.Error(), "(expecting ',' or") && !bytes.HasSuffix(before, []byte(",")):
 		at.error = errors.New("a comma is missing before this, or a bracket is not closed")
 	case bytes.HasSuffix(before, []byte(",")) && bytes.IndexAny(after, "]}") == 0:

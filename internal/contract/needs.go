@@ -11,6 +11,12 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
+// Limits of what a build needs.
+const (
+	maxNeeds  = 4 * MaxComponents // components; more than a box can follow
+	maxNeeded = 1024              // versions of one
+)
+
 // OneOf are the versions of another component that a build runs with. None means any version.
 type OneOf []Version
 

@@ -1,7 +1,6 @@
 package contract
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"path"
@@ -30,8 +29,8 @@ const (
 // An Envelope is a DSSE envelope: a payload and its signatures.
 type Envelope struct {
 	PayloadType string      `json:"payloadType"`
-	Payload     []byte      `json:"payload"` // base64 in JSON
-	Signatures  []Signature `json:"signatures"`
+	Payload     []byte      `json:"payload" max:"MaxBoxes"` // base64 in JSON
+	Signatures  []Signature `json:"signatures" max:"maxListed"`
 }
 
 // A Signature is one signature of an envelope. It stays text until it is checked, so
@@ -57,13 +56,9 @@ func (s Speaks) DecodeEnvelopeUpTo(limit int, data []byte) (Envelope, error) {
 	if len(data) > limit {
 		return e, fmt.Errorf("reading an envelope: it is over %d bytes", limit)
 	}
-	// Nobody has signed it yet, and only its payload may be long. Millions of short strings would take ten times their
-	// size in memory. For the same reason, only the beginning of the payload is probed.
-	if bytes.Count(data, []byte(`"`)) > MaxEnvelope {
-		return e, errors.New("reading an envelope: it has too many members")
-	}
 	if _, err := strictDecode(data, &e); err != nil {
 		if payload, perr := payloadOf(data); perr == nil {
+			// Nobody has signed it yet, so only its beginning is probed.
 			if found, ok := probe(payload[:min(len(payload), MaxEnvelope)], "envelope"); ok {
 				if err := s.Check(EnvelopeLadder, found); err != nil {
 					return e, err
@@ -96,9 +91,9 @@ func (p Pointer) Target() Target { return Target{p.Component, p.Channel} }
 type PointerPayload struct {
 	Schema  Step      `json:"schema"`
 	Current Release   `json:"current"`
-	History []Release `json:"history"` // newest first
+	History []Release `json:"history" max:"MaxHistory"` // newest first
 	Spread  Duration  `json:"spread"`
-	Audit   []Audit   `json:"audit"` // newest first
+	Audit   []Audit   `json:"audit" max:"MaxAudit"` // newest first
 	// Urgent: boxes don't wait until they may update (SLUICE_WINDOW). It is of this promote only.
 	Urgent bool `json:"urgent,omitzero"`
 
@@ -109,7 +104,7 @@ type PointerPayload struct {
 
 	// WithData are the releases that a rollback has left. A box that runs one of them also goes back to the data that
 	// it had with the current one. It is of this promote only.
-	WithData []Version `json:"with_data,omitzero" since:"1.3"`
+	WithData []Version `json:"with_data,omitzero" since:"1.3" max:"MaxHistory+1"`
 
 	Policy  *WavePolicy `json:"policy,omitzero" since:"1.4"`
 	Rollout *Rollout    `json:"rollout,omitzero" since:"1.4"` // of this promote only
@@ -121,7 +116,7 @@ func (p PointerPayload) Life() time.Duration { return p.ExpiresAt.Sub(p.Refreshe
 // A Release is one immutable version of a component.
 type Release struct {
 	Version    Version               `json:"version"`
-	Artifacts  map[Platform]Artifact `json:"artifacts"`
+	Artifacts  map[Platform]Artifact `json:"artifacts" max:"maxListed"`
 	Source     string                `json:"source"` // release:<tag>, or file
 	ReleasedAt Time                  `json:"released_at"`
 }
@@ -135,7 +130,7 @@ type Artifact struct {
 	TarSize        int64  `json:"tar_size"`
 	ManifestSHA256 Digest `json:"manifest_sha256"`
 
-	Deltas []Delta `json:"deltas,omitzero" since:"1.1"` // of the current release only
+	Deltas []Delta `json:"deltas,omitzero" since:"1.1" max:"MaxDeltas"` // of the current release only
 }
 
 // For returns the artifact for a machine: its own, or else the one that runs everywhere.
@@ -221,16 +216,8 @@ func (p Pointer) Encode() []byte {
 }
 
 func (p Pointer) check() error {
-	if len(p.Payload.History) > MaxHistory {
-		return fmt.Errorf("reading a pointer: its history has %d releases, the most is %d", len(p.Payload.History),
-			MaxHistory)
-	}
-	if len(p.Payload.Audit) > MaxAudit {
-		return fmt.Errorf("reading a pointer: its audit has %d entries, the most is %d", len(p.Payload.Audit), MaxAudit)
-	}
-	if len(p.Payload.WithData) > MaxHistory+1 || slices.Contains(p.Payload.WithData, p.Payload.Current.Version) {
-		return fmt.Errorf("reading a pointer: with_data lists %d releases, of %d at most, or the current one",
-			len(p.Payload.WithData), MaxHistory+1)
+	if slices.Contains(p.Payload.WithData, p.Payload.Current.Version) {
+		return errors.New("reading a pointer: with_data lists the current release")
 	}
 	if p.Payload.Spread > MaxSpread {
 		return fmt.Errorf("reading a pointer: its spread is over %s", time.Duration(MaxSpread))
@@ -266,9 +253,6 @@ func (a Artifact) check(c Component, v Version) error {
 	}
 	if a.TarSize > MaxUnpacked {
 		return fmt.Errorf("it unpacks to %d bytes, the most is %d", a.TarSize, MaxUnpacked)
-	}
-	if len(a.Deltas) > MaxDeltas {
-		return fmt.Errorf("it has %d deltas, the most is %d", len(a.Deltas), MaxDeltas)
 	}
 	for _, d := range a.Deltas {
 		if err := checkObject(d.Key, d.Size, c, v); err != nil {
@@ -403,15 +387,15 @@ type Trust struct {
 type TrustPayload struct {
 	Schema   Step              `json:"schema"`
 	Number   int               `json:"number"`
-	Keys     map[string][]byte `json:"keys"` // key id → 32 bytes
-	Families map[Ladder]Family `json:"families"`
+	Keys     map[string][]byte `json:"keys" max:"maxListed"` // key id → 32 bytes
+	Families map[Ladder]Family `json:"families" max:"maxListed"`
 	// Only has the ids of the keys that may sign the pointers of one target and nothing
 	// else. One of them is enough.
-	Only map[Target][]string `json:"only,omitzero"`
+	Only map[Target][]string `json:"only,omitzero" max:"maxListed,maxListed"`
 	// Floors has the promote time of each target when the document was made. Boxes refuse
 	// what is older: a key that is removed takes its watermarks along, and what another key
 	// signed long ago must not count again.
-	Floors Floors `json:"floors,omitzero"`
+	Floors Floors `json:"floors,omitzero" max:"maxListed"`
 	// After ExpiresAt, boxes install nothing new until there is a newer document.
 	ExpiresAt Time `json:"expires_at,omitzero"`
 }
@@ -419,7 +403,7 @@ type TrustPayload struct {
 // A Family says which keys count for one family of documents, and how many of
 // them must sign.
 type Family struct {
-	Keys      []string `json:"keys"`
+	Keys      []string `json:"keys" max:"maxListed"`
 	Threshold int      `json:"threshold"`
 }
 
@@ -505,7 +489,7 @@ func payloadOf(document []byte) ([]byte, error) {
 	}
 	var payload []byte
 	member, _ := find(document, "payload")
-	if json.Unmarshal(member, &payload) != nil {
+	if member.Kind() != '"' || json.Unmarshal(member, &payload) != nil {
 		return nil, errors.New("the document has no payload in base64")
 	}
 	return payload, nil

@@ -27,9 +27,9 @@ const (
 // A ProbeReport is what the prober has found for a component in this boot. Root relies on none of it.
 type ProbeReport struct {
 	Schema   Step          `json:"schema"`
-	Applied  Time          `json:"applied"`   // when the build was applied whose probes these are
-	UptimeMS int64         `json:"uptime_ms"` // when it was written, by the monotonic clock
-	Probes   []ProbeStatus `json:"probes"`    // those that are watched, in the order of the manifest
+	Applied  Time          `json:"applied"`                // when the build was applied whose probes these are
+	UptimeMS int64         `json:"uptime_ms"`              // when it was written, by the monotonic clock
+	Probes   []ProbeStatus `json:"probes" max:"maxListed"` // those that are watched, in the order of the manifest
 }
 
 // A ProbeStatus is what is known of one probe.
@@ -47,7 +47,7 @@ type ProbeStatus struct {
 type Excused struct {
 	Schema Step `json:"schema"`
 	Build
-	Probes []string `json:"excused"`
+	Probes []string `json:"excused" max:"maxListed"`
 }
 
 func (ProbeReport) record() {}

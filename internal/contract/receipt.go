@@ -1,9 +1,6 @@
 package contract
 
-import (
-	"fmt"
-	"time"
-)
+import "time"
 
 // ReceiptsPrefix begins the keys of receipts.
 const ReceiptsPrefix = "status/receipts/"
@@ -17,17 +14,22 @@ const MaxReceiptEntries = 2 * MaxComponents
 // ReceiptCacheTime is how long a door may answer with a receipt that it has read before.
 const ReceiptCacheTime = time.Second
 
+// SilentAfter is how long it takes until a box counts as gone whose heartbeat, or receipt in a group, is not renewed.
+// That is due every five minutes.
+const SilentAfter = 15 * time.Minute
+
 // A Receipt is what a box tells other boxes, signed by the key of its heartbeats. It has no text.
 type Receipt struct {
 	Schema     Step                    `json:"schema"`
 	Deployment DeploymentID            `json:"deployment"`
 	Label      Label                   `json:"label"`
-	Promotes   map[Target]ReceiptEntry `json:"promotes"`
+	Promotes   map[Target]ReceiptEntry `json:"promotes" max:"MaxReceiptEntries"`
 
 	// For the other members of its group.
 	Group   GroupName   `json:"group,omitzero"`
 	Rolling bool        `json:"rolling,omitzero"` // it restarts something, or is about to
-	Down    []Component `json:"down,omitzero"`
+	Down    []Component `json:"down,omitzero" max:"MaxComponents"`
+	At      Time        `json:"at,omitzero"` // renewed with each heartbeat: a box that dies can't say so
 }
 
 // A ReceiptEntry says how far a box is with one promote.
@@ -67,12 +69,7 @@ const (
 
 // DecodeReceipt reads a receipt from the payload of an envelope.
 func (s Speaks) DecodeReceipt(data []byte) (Receipt, error) {
-	r, err := plain[Receipt](s, ReceiptLadder, data, MaxHeartbeat)
-	if err == nil && (len(r.Promotes) > MaxReceiptEntries || len(r.Down) > MaxComponents) {
-		err = fmt.Errorf("reading a receipt: it tells of over %d promotes or %d components", MaxReceiptEntries,
-			MaxComponents)
-	}
-	return r, err
+	return plain[Receipt](s, ReceiptLadder, data, MaxHeartbeat)
 }
 
 // Encode writes a receipt.
@@ -81,7 +78,7 @@ func (r Receipt) Encode() []byte { return dense(r) }
 // Bakes is what fetch remembers of the promotes that its receipt tells of.
 type Bakes struct {
 	Schema Step            `json:"schema"`
-	Bakes  map[Target]Bake `json:"bakes"`
+	Bakes  map[Target]Bake `json:"bakes" max:"maxListed"`
 }
 
 // A Bake is one of those promotes.

@@ -91,7 +91,7 @@ type Record interface{ record() }
 // Seen is the watermark of each channel.
 type Seen struct {
 	Schema   Step              `json:"schema"`
-	Channels map[Channel]Water `json:"channels"`
+	Channels map[Channel]Water `json:"channels" max:"maxListed"`
 }
 
 // Water is the newest promote that was verified on a channel, and who vouched for it.
@@ -103,7 +103,7 @@ type Water struct {
 // Vouched says whose signatures made a promote count, and by which trust document.
 type Vouched struct {
 	Trust  int      `json:"trust"`
-	KeyIDs []string `json:"keyids"`
+	KeyIDs []string `json:"keyids" max:"maxListed"`
 }
 
 // A Build is one set of files with its values, and the promote that it came with.
@@ -127,7 +127,7 @@ type Applied struct {
 	Schema Step `json:"schema"`
 	Build
 	At      Time     `json:"at"`
-	Unarmed []string `json:"unarmed,omitzero"` // units that could not be enabled: their being off is nobody's wish
+	Unarmed []string `json:"unarmed,omitzero" max:"maxListed"` // units that could not be enabled: off by nobody's wish
 }
 
 // Staged says which set apply may install, and who vouched for it: apply asks whether they
@@ -139,14 +139,14 @@ type Staged struct {
 	Urgent    bool `json:"urgent,omitzero"`     // as the pointer says
 	ExpiresAt Time `json:"expires_at,omitzero"` // as the pointer says
 
-	WithData []Version `json:"with_data,omitzero" since:"1.1"` // as the pointer says
+	WithData []Version `json:"with_data,omitzero" since:"1.1" max:"maxListed"` // as the pointer says
 }
 
 // Versions remembers the digest of each version's manifest, so that a version can't
 // come back with other bytes.
 type Versions struct {
 	Schema   Step       `json:"schema"`
-	Versions VersionLog `json:"versions"`
+	Versions VersionLog `json:"versions" max:"MaxRecord"`
 }
 
 // A VersionLog is a JSON object in the order in which the box first saw the versions,
@@ -241,16 +241,16 @@ type Journal struct {
 	Phase     Phase       `json:"phase"`
 	Node      string      `json:"node"` // the node that is being changed, or ""
 	Target    Build       `json:"target"`
-	Good      *Build      `json:"good,omitzero"`    // absent: a first install
-	WasActive []string    `json:"was_active"`       // units that were active when it began
-	Off       []string    `json:"off,omitzero"`     // units that the owner of the box has disabled or masked
-	Failing   []string    `json:"failing,omitzero"` // what was wrong with the good build: see roll.examine
+	Good      *Build      `json:"good,omitzero"`                    // absent: a first install
+	WasActive []string    `json:"was_active" max:"maxListed"`       // units that were active when it began
+	Off       []string    `json:"off,omitzero" max:"maxListed"`     // units that the owner has disabled or masked
+	Failing   []string    `json:"failing,omitzero" max:"maxListed"` // faults of the good build: see roll.examine
 	Reason    reason.Text `json:"reason"`
 	Tries     int         `json:"tries"`
 	StartedAt Time        `json:"started_at"`
 	Worker    string      `json:"worker"` // who is at work on it: the boot, a slash, the process
 	// Data are the copies of what the services own, which go back with the good build.
-	Data []Copy `json:"data,omitzero" since:"1.1"`
+	Data []Copy `json:"data,omitzero" since:"1.1" max:"maxListed"`
 	// Returns names the copies that the target has its own data from. Then Data are no copies, but what stood there.
 	Returns string `json:"returns,omitzero" since:"1.1"`
 }
@@ -278,7 +278,7 @@ type Result struct {
 	Unfit *Result `json:"unfit,omitzero"`
 	// Before has how earlier promotes ended here, newest first, so that a rollback hides nothing. It
 	// decides nothing.
-	Before []Ended `json:"before,omitzero"`
+	Before []Ended `json:"before,omitzero" max:"maxListed"`
 	// Downloaded is in bytes; 0: none, or not known. Only a heartbeat has it: root does not know.
 	Downloaded int64 `json:"downloaded,omitzero"`
 }
@@ -346,7 +346,7 @@ type Verdict struct {
 	SHA256     Digest      `json:"sha256"`
 	Verdict    string      `json:"verdict"`
 	Reason     reason.Text `json:"reason"`
-	Warnings   []string    `json:"warnings"`
+	Warnings   []string    `json:"warnings" max:"maxListed"`
 	Attempt    int         `json:"attempt"`
 }
 
@@ -370,7 +370,7 @@ type Pending struct {
 // Downloads is what fetch has downloaded for the last promotes. It decides nothing.
 type Downloads struct {
 	Schema   Step       `json:"schema"`
-	Promotes []Download `json:"promotes"` // newest first: one that is under way, and those of a Result
+	Promotes []Download `json:"promotes" max:"maxListed"` // newest first: one under way, and those of a Result
 }
 
 // A Download is what one promote has cost a box, with the tries that failed.
@@ -382,9 +382,9 @@ type Download struct {
 // A Contact is what fetch tells the box's owner about the store. It is lost at boot.
 type Contact struct {
 	Schema  Step                      `json:"schema"`
-	At      Time                      `json:"at"`      // when the store last answered; zero: not yet
-	Trouble string                    `json:"trouble"` // why it does not answer, or ""
-	Waits   map[Component]reason.Text `json:"waits"`   // what each component waits for, as in the heartbeat
+	At      Time                      `json:"at"`                    // when the store last answered; zero: not yet
+	Trouble string                    `json:"trouble"`               // why it does not answer, or ""
+	Waits   map[Component]reason.Text `json:"waits" max:"maxListed"` // what each waits for, as in the heartbeat
 }
 
 func (Seen) record()      {}
@@ -433,8 +433,8 @@ type Heartbeat struct {
 	Boot       string       `json:"boot"` // the boot that it comes from
 	// a boot of another machine that reports under the label
 	Twin       string                        `json:"twin,omitzero"`
-	Speaks     Speaks                        `json:"speaks"`
-	Components map[Component]ComponentStatus `json:"components"`
+	Speaks     Speaks                        `json:"speaks" max:"MaxHeartbeat"`
+	Components map[Component]ComponentStatus `json:"components" max:"MaxComponents"`
 }
 
 // A ComponentStatus is one component of a heartbeat, or of `sluice box`.
@@ -498,9 +498,6 @@ func (j JournalBrief) Services() []string {
 // DecodeHeartbeat reads a heartbeat from the payload of an envelope.
 func (s Speaks) DecodeHeartbeat(data []byte) (Heartbeat, error) {
 	h, err := plain[Heartbeat](s, HeartbeatLadder, data, MaxHeartbeat)
-	if err == nil && len(h.Components) > MaxComponents {
-		err = fmt.Errorf("heartbeat: it has %d components, but the limit is %d", len(h.Components), MaxComponents)
-	}
 	if err == nil {
 		err = h.check()
 	}
@@ -558,8 +555,8 @@ func (h Heartbeat) Encode() []byte { return dense(h) }
 // certificates it does not accept.
 type Tokens struct {
 	Schema Step             `json:"schema"`
-	Tokens map[Digest]Token `json:"tokens"` // SHA-256 of the token
-	Denied []Token          `json:"denied,omitzero"`
+	Tokens map[Digest]Token `json:"tokens" max:"maxFleet"` // SHA-256 of the token
+	Denied []Token          `json:"denied,omitzero" max:"maxFleet"`
 }
 
 // A Token says whose a token is, or which box is denied.
@@ -570,9 +567,20 @@ type Token struct {
 
 	// Of a person or a build server at a console. A box has none of these.
 	Role  Role     `json:"role,omitzero"`
-	Only  []Target `json:"only,omitzero"`  // what a build server may promote; empty: everything
-	Until Time     `json:"until,omitzero"` // it counts before this time
-	By    Label    `json:"by,omitzero"`    // who let it in, through the console; "" on its own machine
+	Only  []Target `json:"only,omitzero" max:"maxListed"` // what a build server may promote; empty: everything
+	Until Time     `json:"until,omitzero"`                // it counts before this time
+	By    Label    `json:"by,omitzero"`                   // who let it in, through the console; "" on its own machine
+}
+
+// ReadsLogs reports whether a user of a console may read what the services of a target have logged. A log may hold
+// anything that a service knows, so that is for those who may replace the service anyway.
+func (t Token) ReadsLogs(target Target) bool {
+	return t.ReadsAllLogs() || t.Role == RoleBuild && slices.Contains(t.Only, target)
+}
+
+// ReadsAllLogs reports whether ReadsLogs holds for every target.
+func (t Token) ReadsAllLogs() bool {
+	return t.Role == RoleOwner || t.Role == RoleBuild && len(t.Only) == 0
 }
 
 // A Role says what somebody may do at a console.
@@ -610,7 +618,7 @@ func (t Tokens) Encode() []byte { return encode(t) }
 type Ages struct {
 	Schema Step            `json:"schema"`
 	At     Time            `json:"at"` // when it looked last
-	Since  map[string]Time `json:"since"`
+	Since  map[string]Time `json:"since" max:"maxFleet"`
 }
 
 // MaxAges is how many bytes such a document has at most.

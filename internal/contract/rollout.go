@@ -17,8 +17,8 @@ const (
 
 // A WavePolicy says in which waves the promotes of a channel reach its boxes. Later promotes inherit it.
 type WavePolicy struct {
-	Waves WaveSizes `json:"waves"` // none: the channel does without
-	Bake  Duration  `json:"bake"`  // how long a wave must be healthy before the next begins
+	Waves WaveSizes `json:"waves" max:"MaxWaves"` // none: the channel does without
+	Bake  Duration  `json:"bake"`                 // how long a wave must be healthy before the next begins
 }
 
 // A WaveSize says how many boxes have a promote once a wave is over, those of earlier waves included. As text it is 3
@@ -112,20 +112,23 @@ func (sizes WaveSizes) check() error {
 
 // A Rollout says when each box may begin with one promote. It can be signed again without a new promote.
 type Rollout struct {
-	Waves []Wave   `json:"waves,omitzero"` // none: there were none, or the rollout is complete
+	Waves []Wave   `json:"waves,omitzero" max:"MaxWaves+1"` // none: there were none, or the rollout is complete
 	Bake  Duration `json:"bake,omitzero"`
 	Pause *Pause   `json:"pause,omitzero"` // the last time that an operator has paused or continued it
 
 	// Of a setup. A box can't tell these before it has installed it.
-	Changes   map[Component]Change `json:"changes,omitzero"`   // the components that it restarts, installs or removes
-	Only      Label                `json:"only,omitzero"`      // the one box on which it does; "": any
-	Ungrouped []Label              `json:"ungrouped,omitzero"` // boxes that have left their groups: none waits for them
+
+	// Changes has the components that it restarts, installs or removes.
+	Changes map[Component]Change `json:"changes,omitzero" max:"maxListed"`
+	Only    Label                `json:"only,omitzero"` // the one box on which it does; "": any
+	// Ungrouped are boxes that have left their groups: none waits for them.
+	Ungrouped []Label `json:"ungrouped,omitzero" max:"MaxGroup"`
 }
 
 // A Wave is a part of the boxes of a channel.
 type Wave struct {
 	// Witnesses belong to it by name. Each has the key that signs its heartbeats and receipts.
-	Witnesses map[Label][]byte `json:"witnesses,omitzero"`
+	Witnesses map[Label][]byte `json:"witnesses,omitzero" max:"MaxWitnesses"`
 	Need      int              `json:"need"`       // witnesses that must pass before the next wave begins
 	StopAfter int              `json:"stop_after"` // witnesses whose failure stops the rollout; 0: there are none
 	// Share is the part of all other boxes that belongs to this wave or an earlier one, of WholeShare.
@@ -142,6 +145,8 @@ type Pause struct {
 	On bool   `json:"on"`
 	At Time   `json:"at"`
 	By string `json:"by"`
+	// Failed is the witness that had stopped the rollout, if it is paused because that box is forgotten.
+	Failed Label `json:"failed,omitzero"`
 }
 
 // A Change is what a setup changes of a component.
@@ -187,9 +192,6 @@ func checkBake(bake Duration) error {
 }
 
 func (r Rollout) check() error {
-	if len(r.Waves) > MaxWaves+1 || len(r.Changes) > 2*MaxComponents || len(r.Ungrouped) > MaxGroup {
-		return errors.New("its rollout has too many waves, changes or boxes")
-	}
 	share := 0
 	named := map[Label]bool{}
 	for i, wave := range r.Waves {
@@ -197,8 +199,8 @@ func (r Rollout) check() error {
 			return fmt.Errorf("the shares of its waves must grow to %d", WholeShare)
 		}
 		share = wave.Share
-		if len(wave.Witnesses) > MaxWitnesses || min(wave.Need, wave.StopAfter) < 0 || wave.Spread > MaxSpread {
-			return fmt.Errorf("wave %d has over %d witnesses, a negative number, or too long a spread", i+1, MaxWitnesses)
+		if min(wave.Need, wave.StopAfter) < 0 || wave.Spread > MaxSpread {
+			return fmt.Errorf("wave %d has a negative number, or too long a spread", i+1)
 		}
 		for label, key := range wave.Witnesses {
 			if named[label] || len(key) != keySize {

@@ -192,8 +192,12 @@ func checkText(value string) error {
 
 // check returns an error if a box would have to follow too much.
 func (s Setup) check() error {
-	for label := range s {
-		if n := len(s.For(label).Components()); n > MaxComponents {
+	common := Section{} // without values: to copy those for each section would take minutes
+	for component, channel := range s.For("").Components() {
+		common[string(component)] = string(channel)
+	}
+	for _, label := range slices.Sorted(maps.Keys(s)) { // that of all boxes first, for the same reason
+		if n := len(Setup{"": common, label: s[label]}.For(label).Components()); n > MaxComponents {
 			return fmt.Errorf("a box can follow at most %d components, not %d", MaxComponents, n)
 		}
 	}

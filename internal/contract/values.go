@@ -24,9 +24,9 @@ const (
 // A Value is a setting that a release declares. It can be another one on each box, and services
 // read it from the environment file of their component.
 type Value struct {
-	Default string `json:"default,omitzero"` // without one, the value must be set for the box
-	Pattern string `json:"pattern,omitzero"` // of the whole value, in RE2; any line of text, if left out
-	Secret  bool   `json:"secret,omitzero"`  // only services that ask for it can read it, and no probe
+	Default *string `json:"default,omitzero"` // without one, the value must be set for the box
+	Pattern string  `json:"pattern,omitzero"` // of the whole value, in RE2; any line of text, if left out
+	Secret  bool    `json:"secret,omitzero"`  // only services that ask for it can read it, and no probe
 }
 
 // form is what the whole value must match.
@@ -71,11 +71,11 @@ func (m Manifest) checkValues() error {
 		if err == nil {
 			_, err = v.form()
 		}
-		if err == nil && v.Secret && (v.Default != "" || v.Pattern != "") {
+		if err == nil && v.Secret && (v.Default != nil || v.Pattern != "") {
 			err = errors.New("a secret has no default and no pattern")
 		}
-		if err == nil && v.Default != "" {
-			err = v.Takes(v.Default)
+		if err == nil && v.Default != nil && *v.Default != "" { // the pattern is for what can be set, and nobody can set ""
+			err = v.Takes(*v.Default)
 		}
 		if err != nil {
 			return Blame(err, "values", clip(name))
@@ -97,10 +97,10 @@ func (m Manifest) Environment(promoted map[string]string) (file []byte, _ Digest
 	values := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(m.Values)) {
 		value, set := promoted[name]
-		if !set {
-			value = m.Values[name].Default
+		if text := m.Values[name].Default; !set && text != nil {
+			value, set = *text, true
 		}
-		if value == "" {
+		if !set {
 			how := "=…"
 			if m.Values[name].Secret {
 				how = " -secret"
@@ -108,7 +108,7 @@ func (m Manifest) Environment(promoted map[string]string) (file []byte, _ Digest
 			return nil, "", outcome.Defer(reason.Needs, "%s %s needs a value for %s: run 'sluice set %[1]s.%[3]s%[4]s'",
 				m.Component, m.Version, name, how)
 		}
-		if err := m.Values[name].Takes(value); err != nil {
+		if err := m.Values[name].Takes(value); err != nil && value != "" {
 			return nil, "", outcome.Defer(reason.Values, "%s %s does not take the value of %s: %w", m.Component, m.Version,
 				name, err)
 		}

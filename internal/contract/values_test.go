@@ -19,7 +19,7 @@ func valued(values map[string]Value, probes ...Probe) Manifest {
 
 // What a manifest may say of values.
 func TestValuesOfManifest(t *testing.T) {
-	port := map[string]Value{"PORT": {Default: "8080", Pattern: "[0-9]{1,5}"}, "KEY": {}}
+	port := map[string]Value{"PORT": {Default: new("8080"), Pattern: "[0-9]{1,5}"}, "KEY": {}}
 	many := map[string]Value{}
 	for i := range MaxValues + 1 {
 		many[fmt.Sprint("V", i)] = Value{}
@@ -35,19 +35,20 @@ func TestValuesOfManifest(t *testing.T) {
 		"without a default, in tcp":  {valued(port, Probe{TCP: "127.0.0.1:${KEY}"}), true},
 		"one that is not declared":   {valued(port, Probe{Exec: []string{"bin/edge", "${HOME}"}}), true},
 		"no template language":       {valued(port, Probe{TCP: "127.0.0.1:${PORT:-1}"}), true},
-		"a probe that leaves loopback": {valued(map[string]Value{"HOST": {Default: "192.0.2.1"}}, Probe{TCP: "${HOST}:80"}),
+		"a probe that leaves loopback": {valued(map[string]Value{"HOST": {Default: new("192.0.2.1")}},
+			Probe{TCP: "${HOST}:80"}), true},
+		"a default that does not match": {valued(map[string]Value{"PORT": {Default: new("80a"), Pattern: "[0-9]+"}}),
 			true},
-		"a default that does not match":     {valued(map[string]Value{"PORT": {Default: "80a", Pattern: "[0-9]+"}}), true},
 		"a pattern that is none":            {valued(map[string]Value{"PORT": {Pattern: "("}}), true},
-		"a pattern that leaves its anchors": {valued(map[string]Value{"PORT": {Default: "a", Pattern: "x)|(a"}}), true},
+		"a pattern that leaves its anchors": {valued(map[string]Value{"PORT": {Default: new("a"), Pattern: "x)|(a"}}), true},
 		"a pattern that is too long": {valued(map[string]Value{"PORT": {Pattern: strings.Repeat("a", MaxPattern+1)}}),
 			true},
 		"a name that is none":     {valued(map[string]Value{"port": {}}), true},
 		"a secret":                {valued(map[string]Value{"PW": {Secret: true}}), false},
-		"a secret with a default": {valued(map[string]Value{"PW": {Secret: true, Default: "x"}}), true},
+		"a secret with a default": {valued(map[string]Value{"PW": {Secret: true, Default: new("x")}}), true},
 		"a secret in a probe": {valued(map[string]Value{"PW": {Secret: true}}, Probe{Exec: []string{"bin/edge", "${PW}"}}),
 			true},
-		"two lines": {valued(map[string]Value{"PORT": {Default: "a\nb"}}), true},
+		"two lines": {valued(map[string]Value{"PORT": {Default: new("a\nb")}}), true},
 		"too many":  {valued(many), true},
 	} {
 		t.Run(name, func(t *testing.T) { golden.Refusal(t, c.m.Check(), c.refused) })
@@ -60,7 +61,8 @@ func TestValuesOfManifest(t *testing.T) {
 
 // What values come to on a box.
 func TestEnvironment(t *testing.T) {
-	m := valued(map[string]Value{"PORT": {Default: "8080", Pattern: "[0-9]+"}, "A": {}, "HOST": {Default: "127.0.0.1"}},
+	m := valued(map[string]Value{"PORT": {Default: new("8080"), Pattern: "[0-9]+"}, "A": {},
+		"HOST": {Default: new("127.0.0.1")}},
 		Probe{TCP: "${HOST}:${PORT}"})
 	for name, c := range map[string]struct {
 		promoted map[string]string

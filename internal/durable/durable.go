@@ -533,11 +533,27 @@ func read(path string, limit int64) ([]byte, fs.FileInfo, error) {
 		return nil, nil, err
 	}
 	defer f.Close()
+	data, err := readWithin(f, limit)
+	return data, st, err
+}
+
+// ReadNamed reads at most limit bytes of what a flag or a variable names. That may also be a pipe, as with <(command).
+func ReadNamed(path string, limit int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return readWithin(f, limit)
+}
+
+// readWithin is ReadAll with an error for a file that has more than limit bytes.
+func readWithin(f *os.File, limit int64) ([]byte, error) {
 	data, err := ReadAll(f, limit)
 	if err == nil && int64(len(data)) > limit {
-		err = fmt.Errorf("reading %q: it is over %d bytes", path, limit)
+		err = fmt.Errorf("reading %q: it is over %d bytes", f.Name(), limit)
 	}
-	return data, st, err
+	return data, err
 }
 
 // ReadAll reads an open file, but at most limit bytes and one, which shows that it has more. It takes

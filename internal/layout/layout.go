@@ -22,6 +22,8 @@ const (
 	ComponentConf Place = "/etc/sluice/{component}.conf"
 	Identity      Place = "/etc/sluice/identity"
 	SecretsKey    Place = "/etc/sluice/secrets.key"
+	Invitation    Place = "/etc/sluice/invitation"
+	Seed          Place = "/etc/sluice/seed"
 	Hold          Place = "/etc/sluice/hold"
 	HoldOf        Place = "/etc/sluice/{component}.hold"
 
@@ -156,8 +158,12 @@ var Table = []Row{
 		"credentials for the store, and the key that signs heartbeats"},
 	{SecretsKey, File, 0o600, UserRoot, UserRoot, "enroll", "root",
 		"what is encrypted to this box can only be read with it"},
+	{Invitation, File, 0o600, UserRoot, UserRoot, "the owner, an image", "sluice-enroll.service",
+		"with which the machine enrolls itself; removed afterwards"},
+	{Seed, File, 0o600, UserRoot, UserRoot, "enroll", "root",
+		"the keys and the token of an invited box come of it, so that an enrolment that was cut can go on"},
 	{Hold, File, 0o644, UserRoot, UserRoot, "sluice hold", "all",
-		"while it exists, nothing new is installed, and nothing is put back"},
+		"until it is removed, or the time in it has come, nothing new is installed, and nothing is put back"},
 	{HoldOf, File, 0o644, UserRoot, UserRoot, "sluice hold", "all", "the same for one component"},
 
 	{Data, Folder, 0o755, UserRoot, UserRoot, "tmpfiles", "all", "the unprivileged side"},

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"sluice/internal/box/enroll"
 	"sluice/internal/box/record"
@@ -188,9 +189,9 @@ func TestOwnersChoicesStay(t *testing.T) {
 	check(t, err)
 	box, err := config.LoadBox(b.root)
 	check(t, err)
-	if !config.Held(b.root, "hello") || conf.Channel != "canary" || box.Rate != 1000000 || box.Label != "box-1" ||
-		!exists(b.root.Join(door)) {
-		t.Errorf("held: %t, %+v, %+v", config.Held(b.root, "hello"), conf, box)
+	if !config.Held(b.root, "hello", time.Now()) || conf.Channel != "canary" || box.Rate != 1000000 ||
+		box.Label != "box-1" || !exists(b.root.Join(door)) {
+		t.Errorf("held: %t, %+v, %+v", config.Held(b.root, "hello", time.Now()), conf, box)
 	}
 }
 
@@ -209,7 +210,7 @@ func TestUnfollowedComponentKeepsRunning(t *testing.T) {
 			b := newOldBox(t, o)
 			unfollow(b)
 			check(t, b.convert(nil))
-			if !config.Held(b.root, "hello") {
+			if !config.Held(b.root, "hello", time.Now()) {
 				t.Error("it is not held")
 			}
 			worded(t, b.log.String())

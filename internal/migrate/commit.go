@@ -100,7 +100,7 @@ func (p *Plan) writeHome(pointers []contract.Pointer) (*profile.Home, error) {
 	document := p.Trust
 	document.Payload.Keys = maps.Clone(document.Payload.Keys)
 	document.Payload.Families = maps.Clone(document.Payload.Families)
-	enrolment := ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey)
+	enrolment := trust.EnrolmentPublic(seed)
 	if err := rotate.AddKey(enrolment, []contract.Ladder{contract.EnrolmentLadder})(&document.Payload); err != nil {
 		return nil, err
 	}

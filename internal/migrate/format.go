@@ -36,8 +36,8 @@ type DeploymentFile struct {
 	Fleet      string                    `json:"fleet"`
 	Label      contract.Label            `json:"label,omitzero"`
 	Trust      contract.Envelope         `json:"trust"`
-	Components map[string]string         `json:"components"`
-	Watermarks map[string]contract.Water `json:"watermarks,omitzero"`
+	Components map[string]string         `json:"components" max:"maxListed"`
+	Watermarks map[string]contract.Water `json:"watermarks,omitzero" max:"maxListed"`
 }
 
 // ReadDeploymentFile reads a deployment file of the first format.
@@ -60,7 +60,7 @@ func decodeDeploymentFile(data []byte) (DeploymentFile, error) {
 	var file DeploymentFile
 	// The file was meant to be edited, and editors on Windows begin it with a byte-order mark.
 	data = bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))
-	if err := json.Unmarshal(data, &file, json.RejectUnknownMembers(true)); err != nil {
+	if err := contract.DecodeKnown(data, &file); err != nil {
 		return file, err
 	}
 	_, err := decodeTrust(file.Trust)

@@ -25,13 +25,13 @@ const maxJournal = 4 << 20 // bytes
 // A journal names all that a conversion changes on a box. Paths are as the box sees them.
 type journal struct {
 	Committed  bool                 `json:"committed"`
-	Settings   enroll.Settings      `json:"settings"`
-	Components []contract.Component `json:"components"` // that the box had
-	Units      []string             `json:"units"`      // unit files of the old pipeline
-	Active     []string             `json:"active"`     // those of its units that are started again by undo
-	Moved      []string             `json:"moved"`      // paths that go aside, in this order
-	Absent     []string             `json:"absent"`     // paths that were not there, and that undo removes
-	Edited     []string             `json:"edited"`     // those of Moved that the box's owner has changed
+	Settings   enroll.Settings      `json:"settings" max:"maxListed"`
+	Components []contract.Component `json:"components" max:"maxListed"` // that the box had
+	Units      []string             `json:"units" max:"maxFleet"`       // unit files of the old pipeline
+	Active     []string             `json:"active" max:"maxFleet"`      // those of its units that undo starts again
+	Moved      []string             `json:"moved" max:"maxFleet"`       // paths that go aside, in this order
+	Absent     []string             `json:"absent" max:"maxFleet"`      // paths that were not there: undo removes them
+	Edited     []string             `json:"edited" max:"maxFleet"`      // those of Moved that the owner has changed
 }
 
 // ErrConverting says that a conversion is open, and what the box's owner can do.
@@ -56,7 +56,7 @@ func (c *conversion) recover(ctx context.Context) (committed bool, _ error) {
 		return false, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(data, &c.journal, json.RejectUnknownMembers(true))
+		err = contract.DecodeKnown(data, &c.journal)
 	}
 	if err != nil {
 		return false, fmt.Errorf("reading the journal of an interrupted conversion, %q: %w", journalPath, err)

@@ -292,6 +292,7 @@ func TestEffectsOfARollback(t *testing.T) {
 	back(repo.Rollback{To: "1"}, "a shop 2>1 reloads:web", "b shop 1>1")
 	p.promote(p.shop("3", `, "data": ["/srv/shop"]`, nil), "stable")
 	p.runs("a", statuses{"shop": {Running: "3"}})
+	p.runs("b", statuses{"shop": {Running: "1", Pending: "window: x"}}) // or it may have begun, once a second has passed
 	back(repo.Rollback{To: "1"}, "a shop 3>1 restarts:web,worker", "b shop 1>1")
 	back(repo.Rollback{To: "1", WithData: true}, "a shop 3>1 refused:data", "b shop 1>1")
 }

@@ -146,3 +146,42 @@ func TestAGroupFollowsTheAcceptedBoxes(t *testing.T) {
 	f.expectGroup("box-2", "box-3")
 	f.expectEqual("who has left", f.pointer(setupTarget).Rollout().Ungrouped, "[box-1]")
 }
+
+func TestAPlanKnowsOfGroups(t *testing.T) {
+	t.Parallel()
+	f := earlierFleet(t, 3)
+	f.sets("box-1", "SLUICE_GROUP=db")
+	f.notices = nil
+	plan, err := f.planSet("box-2", verb.Rollout{}, "SLUICE_GROUP=db", "shop.PORT=81")
+	f.must(err)
+	plan.Close()
+	f.expectEqual("warnings of a group that comes too late for its values", len(plan.Steps[0].Warnings), 1)
+	f.worded(plan.Steps[0].Warnings)
+
+	f.everywhere(f.sets("box-2", "SLUICE_GROUP=db"))
+	plan, err = f.planUpdate("2", verb.Rollout{})
+	f.must(err)
+	slices.Sort(plan.Steps[0].Groups["db"])
+	f.expectEqual("the groups", plan.Steps[0].Groups, "map[db:[box-1 box-2]]")
+
+	f.awaits(f.carryOut(plan, nil), reason.Group, "box-2")
+	steer, err := verb.Steer{Component: "shop", Channel: "stable", Action: verb.Continue}.Plan(t.Context(), f.snapshot())
+	f.must(err)
+	if waits := steer.Unchanged[0].InGroups; len(waits) != 1 || waits[0].Label != "box-2" {
+		t.Errorf("these wait for their groups: %+v", waits)
+	}
+}
+
+// A member that is held gets the values of all setups since, and must keep to its group for them.
+func TestASetupCarriesChangesForAHeldMember(t *testing.T) {
+	t.Parallel()
+	for held, want := range map[contract.Label]string{"box-1": "map[shop:values]", "box-3": "map[]"} {
+		f := earlierFleet(t, 3)
+		f.sets("box-1", "SLUICE_GROUP=db")
+		f.sets("box-2", "SLUICE_GROUP=db")
+		p := f.carryOut(f.planSet("", verb.Rollout{}, "shop.PORT=81"))
+		f.takes(p, f.except(held)...)
+		f.says("box", func(c *contract.ComponentStatus) { c.Held = true }, held)
+		f.expectEqual("the changes, with "+string(held)+" held", f.sets("", "SLUICE_RATE=100000").Rollout().Changes, want)
+	}
+}

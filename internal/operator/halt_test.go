@@ -56,7 +56,7 @@ func TestHaltAfterImpliesWaves(t *testing.T) {
 		"one":                  {earlierFleet, 5, nil, haltAfter(1), "no policy, [1 2 0] for 10s", 1},
 		"three":                {earlierFleet, 12, nil, haltAfter(3), "no policy, [3 3 0] for 10s", 1},
 		"as many as there are": {earlierFleet, 3, nil, haltAfter(3), noWaves, 0},
-		"two boxes":            {newFleet, 2, nil, haltAfter(1), "no policy, [1 0] for 10s", 1},
+		"two boxes":            {newFleet, 2, nil, haltAfter(1), "no policy, [1 0] for 10s", 0},
 		"one box":              {newFleet, 1, nil, haltAfter(1), noWaves, 0},
 		"with a bake":          {earlierFleet, 2, nil, baking(haltAfter(1), time.Hour), "no policy, [1 0] for 1h0m0s", 1},
 		"all at once":          {earlierFleet, 3, nil, spreading(haltAfter(1), 0), noWaves, 0},

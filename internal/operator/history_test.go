@@ -360,9 +360,9 @@ func TestFrom(t *testing.T) {
 		skip   verb.SkipCause
 		fails  bool
 	}{
-		"at once": {func(*testing.T, *repo.Snapshot) {}, 0, nil, 0, false},
+		"at once": {func(*testing.T, *repo.Snapshot) {}, 0, nil, "", false},
 		"unripe":  {func(*testing.T, *repo.Snapshot) {}, 59 * time.Minute, &hour, verb.TooYoung, false},
-		"ripe":    {func(*testing.T, *repo.Snapshot) {}, hour, &hour, 0, false},
+		"ripe":    {func(*testing.T, *repo.Snapshot) {}, hour, &hour, "", false},
 		"ripe, but new to this machine": {func(t *testing.T, o *repo.Snapshot) {
 			if err := os.Remove(o.Home.Path(verb.CurrentFile)); err != nil {
 				t.Fatal(err)
@@ -373,7 +373,7 @@ func TestFrom(t *testing.T) {
 			if _, err := refresh(o, "edge", "canary", &life); err != nil {
 				t.Fatal(err)
 			}
-		}, hour, nil, 0, true},
+		}, hour, nil, "", true},
 		"an old pointer": {func(t *testing.T, o *repo.Snapshot) {
 			key := contract.PointerKey("edge", "canary", 1)
 			old, err := o.Store.Get(context.Background(), key, contract.MaxEnvelope, "")
@@ -382,12 +382,12 @@ func TestFrom(t *testing.T) {
 			}
 			canary(t, o, "3")
 			put(t, o, key, old.Data)
-		}, 0, nil, 0, true},
+		}, 0, nil, "", true},
 		"the same": {func(t *testing.T, o *repo.Snapshot) { must(t, o, "2") }, 0, nil, verb.Unchanged, false},
 		"promoted again": {func(t *testing.T, o *repo.Snapshot) {
 			o.Now = func() time.Time { return time.Now().Add(50 * time.Minute) }
 			canary(t, o, "2")
-		}, hour, &hour, 0, false},
+		}, hour, &hour, "", false},
 		"another one": {func(t *testing.T, o *repo.Snapshot) {
 			o.Now = func() time.Time { return time.Now().Add(50 * time.Minute) }
 			canary(t, o, "3")
@@ -405,7 +405,7 @@ func TestFrom(t *testing.T) {
 			if _, err := back(o, "edge", "stable"); err != nil {
 				t.Fatal(err)
 			}
-		}, 0, nil, 0, false},
+		}, 0, nil, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := open(t, nil)
@@ -419,12 +419,12 @@ func TestFrom(t *testing.T) {
 				healthyCanary(t, o)
 			}
 			version, skip, err := fromCanary(t, o, c.age)
-			if skip.Cause != c.skip || (err != nil) != c.fails || (version == "") != (c.fails || c.skip != 0) {
+			if skip.Cause != c.skip || (err != nil) != c.fails || (version == "") != (c.fails || c.skip != "") {
 				t.Errorf("%s, %q, %v", version, skip.Text, err)
 			}
 			if c.fails {
 				worded(t, err)
-			} else if c.skip != 0 {
+			} else if c.skip != "" {
 				worded(t, skip.Text)
 			}
 		})

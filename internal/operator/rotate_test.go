@@ -383,7 +383,8 @@ func TestPublishIsCut(t *testing.T) {
 					}
 					break
 				}
-				if err == nil && !(after && n == 1) { // a lost answer of the document is found to be its own
+				// A lost answer of the document is found to be its own, and the last write is only for the history.
+				if err == nil && !(after && n == 1) && n != 5 {
 					t.Errorf("cut at %d: no error", n)
 				}
 				d = handed(t, path, key) // in another order
@@ -393,6 +394,9 @@ func TestPublishIsCut(t *testing.T) {
 				set, err := newestTrust(ctx, o)
 				if err != nil || set.Number != 2 {
 					t.Fatalf("cut at %d: document %d, %v", n, set.Number, err)
+				}
+				if acts, err := o.Under(set).Acts(ctx); err != nil || len(acts) != 1 {
+					t.Errorf("cut at %d: %+v, %v", n, acts, err)
 				}
 				for _, c := range []contract.Component{"edge", "rim"} {
 					if p, err := o.Under(set).Head(ctx,

@@ -1,6 +1,8 @@
 package operator
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -369,7 +371,10 @@ func TestForgetAWitness(t *testing.T) {
 			f, p := underway(t)
 			first := f.witnesses(p, 1)[0]
 			c.happens(f, p, first)
-			f.must(forget(t.Context(), f.Snapshot, first))
+			plan, err := verb.Forget{Label: first}.Plan(t.Context(), f.snapshot())
+			f.must(err)
+			f.expectEqual("the rollouts that it has stopped", len(plan.Stopped), c.notices)
+			f.must(plan.Commit(t.Context()))
 			f.expectNotices(c.notices)
 			after := f.pointer(shopTarget)
 			if !after.Tuple().Equal(p.Tuple()) || slices.Contains(allWitnesses(after), first) {
@@ -382,7 +387,7 @@ func TestForgetAWitness(t *testing.T) {
 				f.expectEqual("the promote", shape(after), defaultPolicy+", no waves")
 				return
 			}
-			f.expectRollout(c.state, c.wave)
+			f.expectEqual("it remembers a failure", f.expectRollout(c.state, c.wave).Forgotten == first, c.notices > 0)
 			f.expectEqual("another is in its place", len(f.witnesses(after, 1)) == 1, c.replaced)
 		})
 	}
@@ -462,4 +467,75 @@ func TestRolesForRollouts(t *testing.T) {
 			}
 		})
 	}
+}
+
+// withoutReads is a store that fails to read some objects.
+type withoutReads struct {
+	store.Store
+	prefix string
+}
+
+func (s withoutReads) Get(ctx context.Context, key string, limit int64, unless string) (store.Object, error) {
+	if strings.HasPrefix(key, s.prefix) {
+		return store.Object{}, store.ErrTransient
+	}
+	return s.Store.Get(ctx, key, limit, unless)
+}
+
+// Nothing takes a rollout that it can't read for one that is well, and nothing else stops working for that.
+func TestUnreadableReceipts(t *testing.T) {
+	t.Parallel()
+	f, _ := underway(t)
+	f.Store = withoutReads{f.Store, contract.ReceiptsPrefix}
+	f.expectEqual("-check fails", errors.Is(f.status().Problem(), store.ErrTransient), true)
+	survey := verb.Survey(t.Context(), f.snapshot())
+	f.expectEqual("the survey has the boxes", survey.Err == nil && len(survey.Rows) > 0 && survey.Unjudged, true)
+	f.expectEqual("it can be paused", f.steered(verb.Pause).Rollout().Paused(), true)
+
+	plan, err := verb.Rollback{Component: "shop", Channel: "stable", Rollout: haltAfter(1)}.Plan(t.Context(), f.snapshot())
+	f.must(err)
+	plan.Rollout.Guard.Timeout = time.Millisecond
+	followed := commit(t, plan, nil).Follow(t.Context(), func([]*verb.Followed, string) {})
+	f.expectEqual("how a guard ends", followed[0].Ending, verb.EndingUnknown)
+	f.expectEqual("the release to go back to", f.release("3", verb.Rollout{}).Payload.History[0].Version, "1")
+}
+
+func TestWaitEndsIfTheStoreStaysAway(t *testing.T) {
+	t.Parallel()
+	f, _ := underway(t)
+	away := &withoutReads{f.Store, "nothing yet"}
+	f.Store = away
+	plan, err := f.planUpdate("2", verb.Rollout{Guard: verb.Guard{Wait: true, Patient: true, Timeout: 5 * time.Second}})
+	followed := commit(t, plan, err).Follow(t.Context(), func([]*verb.Followed, string) { away.prefix = "" })
+	f.expectEqual("it has ended well", followed[0].Ending == verb.EndingDone, false)
+}
+
+func TestForgetKeepsAFailureIfThePointerCannotBeRead(t *testing.T) {
+	t.Parallel()
+	f, p := underway(t)
+	first := f.witnesses(p, 1)[0]
+	f.failsOn(p, first)
+	readable := f.Store
+	f.Store = withoutReads{readable, contract.PointersOf("shop")}
+	f.expectEqual("it fails", errors.Is(forget(t.Context(), f.snapshot(), first), store.ErrTransient), true)
+	f.Store = readable
+	f.expectRollout(status.RolloutStopped, 1)
+}
+
+func TestPauseWithoutHeartbeats(t *testing.T) {
+	t.Parallel()
+	f, _ := underway(t)
+	for _, label := range f.labels() {
+		f.must(f.Store.Delete(t.Context(), contract.StatusKey(label)))
+	}
+	f.expectEqual("it is paused", f.steered(verb.Pause).Rollout().Paused(), true)
+}
+
+func TestNowIsForOneComponent(t *testing.T) {
+	t.Parallel()
+	f, _ := underway(t)
+	f.refuses(outcome.ExitUsage, func() error {
+		_, err := verb.Steer{Channel: "stable", Action: verb.SkipWaves}.Plan(t.Context(), f.snapshot())
+		return err
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/ed25519"
-	"strings"
 	"testing"
 	"time"
 
@@ -113,27 +112,13 @@ type unlisted struct{ store.Store }
 
 func (unlisted) Entries(context.Context, string, func(store.Entry)) error { return store.ErrDenied }
 
-// receiptsDenied is a store that gives no receipts away.
-type receiptsDenied struct{ store.Store }
-
-func (r receiptsDenied) Get(ctx context.Context, key string, limit int64, unless string) (store.Object, error) {
-	if strings.HasPrefix(key, contract.ReceiptsPrefix) {
-		return store.Object{}, store.ErrDenied
-	}
-	return r.Store.Get(ctx, key, limit, unless)
-}
-
 func TestReceiptsThatCannotBeRead(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
 	life := 24 * time.Hour
 	p := f.release("2", verb.Rollout{Life: &life})
 	f.everywhere(p)
-	usual := len(f.status().Advice)
-	f.Store = receiptsDenied{f.Store}
-	if result := f.status(); len(result.Rollouts) > 0 || len(result.Advice) != usual+1 || len(result.Rows) != 6 {
-		t.Errorf("%d rows, %+v, %q", len(result.Rows), result.Rollouts, result.Advice)
-	}
+	f.Store = withoutReads{f.Store, contract.ReceiptsPrefix}
 	f.wait(time.Hour)
 	f.expectEqual("refresh completes it", f.refreshes(), false)
 	f.expectEqual("it renews it", f.pointer(shopTarget).Payload.ExpiresAt.After(p.Payload.ExpiresAt.Time), true)

@@ -126,7 +126,7 @@ func TestTokenWithARoleDeniesNothing(t *testing.T) {
 	o := open(t, nil)
 	for _, request := range []verb.Token{{Label: "ann", Role: contract.RoleOwner, Deny: true},
 		{Label: "ann", Role: contract.RoleOwner, Allow: true}} {
-		if _, err := request.PlanForUser(o.Home); outcome.Exit(err) != outcome.ExitUsage {
+		if _, err := request.PlanForUser(t.Context(), o.Home); outcome.Exit(err) != outcome.ExitUsage {
 			t.Errorf("%+v: %v", request, err)
 		}
 	}
@@ -135,7 +135,7 @@ func TestTokenWithARoleDeniesNothing(t *testing.T) {
 // Deny is for boxes. It would leave a user's token alone, while the operator takes it for gone.
 func TestDenyOfAUser(t *testing.T) {
 	ctx, o := t.Context(), open(t, nil)
-	user, err := verb.Token{Label: "ann", Role: contract.RoleOwner}.PlanForUser(o.Home)
+	user, err := verb.Token{Label: "ann", Role: contract.RoleOwner}.PlanForUser(t.Context(), o.Home)
 	if err == nil {
 		_, err = user.Commit(ctx, time.Now())
 	}
@@ -351,4 +351,27 @@ func TestConsoleDeniesWhatHasNoPolicy(t *testing.T) {
 	if permitted("unheard-of") == nil {
 		t.Error("a verb without a policy is permitted")
 	}
+}
+
+// A timer promotes the same file each hour. It must not make boxes try again, nor undo a rollback.
+func TestUpdateIfNew(t *testing.T) {
+	t.Parallel()
+	f := earlierFleet(t, 1)
+	skips := func(want verb.SkipCause) {
+		t.Helper()
+		files := filesOf(f.upload("2"))
+		files.IfNew = true
+		plan, err := f.update(files, verb.Rollout{})
+		commit(t, plan, err)
+		var got verb.SkipCause
+		for _, skip := range plan.Skips {
+			got = skip.Cause
+			f.worded(skip.Text)
+		}
+		f.expectEqual("the cause and the steps", []any{got, len(plan.Steps) == 1}, []any{want, want == ""})
+	}
+	skips("")
+	skips(verb.Unchanged)
+	f.carryOut(verb.Rollback{Component: "shop", Channel: "stable"}.Plan(t.Context(), f.snapshot()))
+	skips(verb.RolledBack)
 }

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"sluice/internal/contract"
+	"sluice/internal/operator/repo"
 	"sluice/internal/operator/verb"
 	"sluice/internal/outcome"
 	"sluice/internal/reason"
+	"sluice/internal/status"
 	"sluice/test/signed"
 )
 
@@ -28,8 +30,8 @@ func TestWavesByDefault(t *testing.T) {
 	}{
 		"one box":                   {newFleet, 1, nil, noWaves, 0},
 		"two boxes":                 {newFleet, 2, nil, noWaves, 0},
-		"three boxes":               {newFleet, 3, nil, defaultPolicy + ", [1 1 0] for 1m0s", 1},
-		"twenty boxes":              {newFleet, 20, nil, defaultPolicy + ", [1 1 8 0] for 1m0s", 1},
+		"three boxes":               {newFleet, 3, nil, defaultPolicy + ", [1 1 0] for 1m0s", 0},
+		"twenty boxes":              {newFleet, 20, nil, defaultPolicy + ", [1 1 8 0] for 1m0s", 0},
 		"an earlier deployment":     {earlierFleet, 3, nil, noWaves, 0},
 		"the third is not accepted": {newFleet, 2, func(f *fleet) { f.enroll("box-3") }, noWaves, 0},
 		"the third is on another channel": {newFleet, 3, func(f *fleet) {
@@ -41,7 +43,7 @@ func TestWavesByDefault(t *testing.T) {
 		"an old one that nobody has accepted": {newFleet, 3, func(f *fleet) {
 			f.enroll("box-4")
 			f.edits(beforeWaves, "box-4")
-		}, defaultPolicy + ", [1 1 0] for 1m0s", 1},
+		}, defaultPolicy + ", [1 1 0] for 1m0s", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := c.fleet(t, c.boxes)
@@ -122,6 +124,11 @@ func TestWavesAreInherited(t *testing.T) {
 			{verb.Rollout{Urgent: true}, noWaves}, {verb.Rollout{}, defaultPolicy + ", [1 1 0] for 1m0s"}}},
 		"those of a guard are not": {earlierFleet, []promote{{haltAfter(2), "no policy, [2 0] for 10s"},
 			{verb.Rollout{}, noWaves}}},
+		"a guard for all boxes keeps the default": {newFleet, []promote{{haltAfter(4), "no policy, [1 1 0] for 10s"}}},
+		"and adds none": {earlierFleet, []promote{{haltAfter(4), noWaves}}},
+		"a guard keeps the default if it was chosen": {earlierFleet, []promote{
+			{inWaves("1,10%,50%"), defaultPolicy + ", [1 1 0] for 1m0s"},
+			{haltAfter(2), defaultPolicy + ", [1 1 0] for 1m0s"}}},
 		"a guard keeps chosen ones": {earlierFleet, []promote{first, {haltAfter(1), first.want}}},
 		"a guard shortens the default, once": {newFleet, []promote{{verb.Rollout{}, defaultPolicy + ", [1 1 0] for 1m0s"},
 			{haltAfter(2), defaultPolicy + ", [2 0] for 10s"}, {verb.Rollout{}, defaultPolicy + ", [1 1 0] for 1m0s"}}},
@@ -232,10 +239,25 @@ func TestChoiceOfWitnesses(t *testing.T) {
 		"the others are down": func(f *fleet) {
 			shop(f, func(c *contract.ComponentStatus) { c.Drift = drifted("service:web.service", contract.NodeDown) })
 		},
+		"the others have stopped a service": func(f *fleet) {
+			shop(f, func(c *contract.ComponentStatus) { c.Drift = drifted("service:web.service", contract.NodeChanged) })
+		},
 		"the others have windows":   func(f *fleet) { each(f, "SLUICE_WINDOW=02:00 1h") },
 		"the others have a group":   func(f *fleet) { each(f, "SLUICE_GROUP=db") },
 		"it has failed the release": func(f *fleet) { f.rollsBack(f.release("2", verb.Rollout{}), chosen) },
-		"it runs the release":       func(f *fleet) { f.takes(f.release("2", verb.Rollout{}), chosen) },
+		"it has failed the release, and gone back": func(f *fleet) {
+			f.rollsBack(f.release("2", verb.Rollout{}), chosen)
+			failure := f.boxes[chosen].Components["shop"].Result
+			f.everywhere(f.release("3", verb.Rollout{}))
+			f.says("shop", func(c *contract.ComponentStatus) { c.Result.Before = []contract.Ended{failure.Ended()} }, chosen)
+		},
+		"it is down, and its group waits for it": func(f *fleet) {
+			f.everywhere(f.sets("", "SLUICE_GROUP=db"))
+			f.says("shop", func(c *contract.ComponentStatus) {
+				c.Drift = drifted("service:web.service", contract.NodeDown)
+			}, chosen)
+		},
+		"it runs the release": func(f *fleet) { f.takes(f.release("2", verb.Rollout{}), chosen) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := earlierFleet(t, 4)
@@ -292,8 +314,97 @@ func TestAMuteWitnessIsNotChosenAgain(t *testing.T) {
 	p := f.release("2", inWaves("1"))
 	for range 6 {
 		mute := f.witnesses(p, 1)
+		f.awaits(p, reason.Spread, mute...)
+		f.wait(time.Hour)
+		f.expectRollout(status.RolloutStalled, 1)
 		p = f.release("2", verb.Rollout{})
 		f.expectEqual("the witnesses", f.witnesses(p, 1), f.except(mute...))
+	}
+}
+
+// A command that was interrupted is given again.
+func TestTheSameFileInTheMiddleOfItsRollout(t *testing.T) {
+	t.Parallel()
+	nothing := func(*fleet, contract.Pointer) {}
+	for name, c := range map[string]struct {
+		happens  func(*fleet, contract.Pointer)
+		again    verb.Rollout
+		promotes bool
+	}{
+		"running":          {nothing, verb.Rollout{}, false},
+		"with a guard":     {nothing, haltAfter(1), false},
+		"paused":           {func(f *fleet, _ contract.Pointer) { f.steered(verb.Pause) }, verb.Rollout{}, false},
+		"all at once":      {nothing, spreading(verb.Rollout{}, 0), true},
+		"with other waves": {nothing, inWaves("2"), true},
+		"stopped": {func(f *fleet, p contract.Pointer) { f.failsOn(p, f.witnesses(p, 1)...) }, verb.Rollout{},
+			true},
+		"stopped and paused": {func(f *fleet, p contract.Pointer) {
+			f.failsOn(f.steered(verb.Pause), f.witnesses(p, 1)...)
+		}, verb.Rollout{}, false},
+		"finished": {(*fleet).everywhere, verb.Rollout{}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, p := underway(t)
+			c.happens(f, p)
+			plan, err := f.planUpdate("2", c.again)
+			f.must(err)
+			f.expectEqual("it promotes", len(plan.Steps) == 1, c.promotes)
+			f.expectEqual("it skips", len(plan.Skips) == 1 && plan.Skips[0].Cause == verb.Unchanged, !c.promotes)
+		})
+	}
+}
+
+// A rollback has no waves, so it must not lead to what has not passed its own.
+func TestAnUnprovenReleaseLeavesTheHistory(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		happens func(*fleet, contract.Pointer)
+		back    contract.Version
+	}{
+		"in its second wave": {func(f *fleet, p contract.Pointer) { f.passes(p, f.witnesses(p, 1)...) }, "1"},
+		"stopped in its last": {func(f *fleet, p contract.Pointer) {
+			f.passes(p, allWitnesses(p)...)
+			f.signs(p, contract.StandingFailed, f.witnesses(p, 1)...)
+		}, "1"},
+		"in its last": {func(f *fleet, p contract.Pointer) { f.passes(p, allWitnesses(p)...) }, "2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, p := underway(t)
+			c.happens(f, p)
+			f.expectEqual("the release before", f.release("3", verb.Rollout{}).Payload.History[0].Version, c.back)
+		})
+	}
+}
+
+func TestWhatHasBecomeOfAReleaseOnCanary(t *testing.T) {
+	t.Parallel()
+	onCanary := func(f *fleet, version contract.Version) contract.Pointer {
+		request := verb.Update{Source: filesOf(f.upload(version)), Channel: "canary"}
+		return f.carryOut(request.Plan(f.Context(), f.snapshot(), verb.NoProgress{}))
+	}
+	for name, c := range map[string]struct {
+		happens  func(*fleet)
+		warnings int
+	}{
+		"it is there":  {func(f *fleet) { onCanary(f, "2") }, 0},
+		"it never was": {func(*fleet) {}, 1},
+		"rolled back": {func(f *fleet) {
+			onCanary(f, "2")
+			f.carryOut(verb.Rollback{Component: "shop", Channel: "canary"}.Plan(f.Context(), f.snapshot()))
+		}, 1},
+		"given up": {func(f *fleet) {
+			f.rollsBack(onCanary(f, "2"), "box-1")
+			onCanary(f, "3")
+		}, 2}, // also that it has failed there
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := earlierFleet(t, 2)
+			f.takes(f.promote(f.upload("1"), "canary"), "box-1")
+			c.happens(f)
+			f.notices = nil
+			f.release("2", verb.Rollout{})
+			f.expectNotices(c.warnings)
+		})
 	}
 }
 
@@ -336,6 +447,20 @@ func TestAWitnessOfValuesGetsThem(t *testing.T) {
 			t.Errorf("the witness is %s", first)
 		}
 	}
+	p := f.carryOut(f.planSet("", inWaves("1"), "shop.PORT=81"))
+	first := f.witnesses(p, 1)
+	for range 5 { // a harmless change carries the value
+		plan, err := f.planSet("", verb.Rollout{}, "SLUICE_RATE=100000")
+		f.must(err)
+		plan.Close()
+		if first := plan.Steps[0].Waves()[0].Witnesses[0]; first != "box-3" && first != "box-4" {
+			t.Errorf("the witness of the next change is %s", first)
+		}
+	}
+	f.switchOff(first...)
+	plan, err := verb.Steer{Component: "box", Channel: "stable", Action: verb.Continue}.Plan(t.Context(), f.snapshot())
+	f.must(err)
+	f.expectEqual("in its place", plan.Steps[0].Chosen, f.except("box-1", "box-2", first[0]))
 }
 
 // A setup has all earlier changes. So a harmless one must not carry a bad one past its waves.
@@ -381,7 +506,7 @@ func TestRipeningLooksAtBoxes(t *testing.T) {
 		healthy int
 		failed  int
 	}{
-		"healthy":        {func(f *fleet, p contract.Pointer) { f.takes(p, "box-1") }, 0, 1, 0},
+		"healthy":        {func(f *fleet, p contract.Pointer) { f.takes(p, "box-1") }, "", 1, 0},
 		"nobody took it": {func(*fleet, contract.Pointer) {}, verb.Unproven, 0, 0},
 		"failed":         {func(f *fleet, p contract.Pointer) { f.rollsBack(p, "box-1") }, verb.FailedThere, 0, 1},
 		"failed on one of two": {func(f *fleet, p contract.Pointer) {
@@ -412,7 +537,7 @@ func TestRipeningLooksAtBoxes(t *testing.T) {
 			f.enroll("box-9")
 			f.takes(p, "box-9")
 			f.rollsBack(p, "box-9")
-		}, 0, 1, 0},
+		}, "", 1, 0},
 		"paused": {func(f *fleet, p contract.Pointer) {
 			f.takes(p, "box-1")
 			plan, err := verb.Steer{Channel: "canary", Action: verb.Pause}.Plan(f.Context(), f.snapshot())
@@ -440,7 +565,7 @@ func TestRipeningLooksAtBoxes(t *testing.T) {
 			from(&hour) // the age counts from here
 			c.happens(f, p)
 			f.wait(hour)
-			if plan = from(&hour); c.skip == 0 {
+			if plan = from(&hour); c.skip == "" {
 				f.expectEqual("steps and skips", []int{len(plan.Steps), len(plan.Skips)}, []int{1, 0})
 			} else if len(plan.Steps) > 0 || plan.Skips[0].Cause != c.skip {
 				t.Errorf("%d steps, and it skips %+v", len(plan.Steps), plan.Skips)
@@ -452,4 +577,35 @@ func TestRipeningLooksAtBoxes(t *testing.T) {
 				len(step.Warnings)}, []int{c.healthy, c.failed, c.failed})
 		})
 	}
+}
+
+// New waves for the release that all boxes run don't make it unproven.
+func TestARepeatedReleaseStaysInTheHistory(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3)
+	f.everywhere(f.release("2", verb.Rollout{}))
+	f.takes(f.release("2", baking(inWaves("1"), time.Hour)), f.labels()...)
+	f.expectEqual("the release before", f.release("3", verb.Rollout{}).Payload.History[0].Version, "2")
+}
+
+// The witness of a release that has left the history has written data with it.
+func TestDataGoesBackFromAnUnprovenRelease(t *testing.T) {
+	t.Parallel()
+	f, _ := underway(t)
+	p := f.release("3", verb.Rollout{})
+	f.expectEqual("the releases whose data goes", repo.Rollback{WithData: true}.Leaves(p.Payload, 0), "[3 2]")
+}
+
+// What can't wait may mend values that have failed. It must not carry them to all boxes.
+func TestAnUrgentSetupOnTopOfAFailedOne(t *testing.T) {
+	t.Parallel()
+	f := earlierFleet(t, 3)
+	p := f.carryOut(f.planSet("", inWaves("1"), "shop.PORT=81"))
+	f.signs(p, contract.StandingFailed, f.witnesses(p, 1)...)
+	f.refuses(outcome.ExitUsage, func() error {
+		_, err := f.planSet("", verb.Rollout{Urgent: true}, "SLUICE_RATE=100000")
+		return err
+	})
+	f.expectEqual("the fix", shape(f.carryOut(f.planSet("", verb.Rollout{Urgent: true}, "shop.PORT=82"))),
+		"1 for 1m0s, no waves")
 }

@@ -1,6 +1,7 @@
 package outcome
 
 import (
+	"fmt"
 	"strings"
 	"unicode"
 )
@@ -10,9 +11,11 @@ import (
 // probably meant.
 func Unknown[T ~string](kind string, given T, known []T, see string) error {
 	if meant := Nearest(given, known); meant != "" {
-		return Guide("there is no %s %q: did you mean %q? See '%s'", kind, given, meant, see)
+		plain := fmt.Sprintf("there is no %s %q: did you mean %q?", kind, given, meant)
+		return &Explained{Err: Guide("%s See '%s'", plain, see), Plain: plain}
 	}
-	return Guide("there is no %s %q: see '%s'", kind, given, see)
+	plain := fmt.Sprintf("there is no %s %q", kind, given)
+	return &Explained{Err: Guide("%s: see '%s'", plain, see), Plain: plain}
 }
 
 // Nearest returns the name that somebody probably meant who has mistyped it; "" if none is near. Another

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
+
+	"sluice/internal/config"
 )
 
 // helpWidth is how wide a help text is at most, in columns.
@@ -78,6 +80,9 @@ func usage(c *ffcli.Command) string {
 	}
 	for _, f := range visibleFlags(c) {
 		value, text := flag.UnquoteUsage(f)
+		if _, is := f.Value.(*config.Duration); is && text == f.Usage { // the usage has no name for the value
+			value = "duration"
+		}
 		if !slices.Contains([]string{"", "false", "0", "0s"}, f.DefValue) {
 			text += "; default: " + f.DefValue
 		}

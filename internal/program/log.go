@@ -52,7 +52,8 @@ func clearStatus() {
 // Status tells the service manager, or the person at the terminal, what the program is
 // doing. Without either it does nothing.
 func Status(format string, args ...any) {
-	text := phrase.Plain(fmt.Sprintf(format, args...)) // a line break would begin another notification (sd_notify(3))
+	// A line break would begin another notification (sd_notify(3)).
+	text := phrase.Plain(secrets().Hide(fmt.Sprintf(format, args...)))
 	// An inherited NOTIFY_SOCKET is that of another service, whose status this would replace.
 	if Started() {
 		_, _ = daemon.SdNotify(false, "STATUS="+strings.ToValidUTF8(text[:min(len(text), maxStatus)], ""))
@@ -119,10 +120,10 @@ func priority(l slog.Level) int {
 
 func (h *handler) Handle(_ context.Context, r slog.Record) error {
 	var line strings.Builder
-	line.WriteString(r.Message)
+	line.WriteString(secrets().Hide(r.Message))
 	var fields []field
 	add := func(a slog.Attr) bool {
-		v := a.Value.String()
+		v := secrets().Hide(a.Value.String())
 		fields = append(fields, field{"SLUICE_" + strings.ToUpper(a.Key), v})
 		if q := strconv.Quote(v); v == "" || strings.ContainsAny(v, " =") || len(q) > len(v)+2 { // it has escapes
 			v = q

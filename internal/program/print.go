@@ -33,8 +33,12 @@ func PrintLines(lines []string) {
 
 // Fprintf is Printf to w, say to a table.
 func Fprintf(w io.Writer, format string, args ...any) {
+	hide := secrets().HideCertain
+	if w == os.Stderr {
+		hide = secrets().Hide
+	}
 	for i := range args {
-		args[i] = harmless{args[i]}
+		args[i] = harmless{args[i], hide}
 	}
 	if w == os.Stdout || w == os.Stderr {
 		clearStatus()
@@ -44,16 +48,19 @@ func Fprintf(w io.Writer, format string, args ...any) {
 	}
 }
 
-type harmless struct{ arg any }
+type harmless struct {
+	arg  any
+	hide func(string) string // takes secrets out
+}
 
 func (h harmless) Format(s fmt.State, verb rune) {
-	_, _ = io.WriteString(s, phrase.Plain(fmt.Sprintf(fmt.FormatString(s, verb), h.arg)))
+	_, _ = io.WriteString(s, phrase.Plain(h.hide(fmt.Sprintf(fmt.FormatString(s, verb), h.arg))))
 }
 
 // PrintJSON prints a document. What could do harm is escaped, which means the same in JSON.
 func PrintJSON(data []byte) error {
 	var b strings.Builder
-	for _, r := range string(data) {
+	for _, r := range secrets().HideCertain(string(data)) {
 		switch {
 		case unicode.IsPrint(r) || r == '\n' || r == '\t':
 			b.WriteRune(r)

@@ -26,6 +26,7 @@ import (
 	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/leak"
 	"sluice/internal/outcome"
 )
 
@@ -109,6 +110,12 @@ func Main(root *ffcli.Command) {
 // Run parses args and runs the command that they name. Flags may stand before or after
 // operands; -- ends them. -help writes to out and returns flag.ErrHelp.
 func Run(ctx context.Context, root *ffcli.Command, args []string, out io.Writer) error {
+	found := leak.Find(args, os.Environ())
+	given.Store(&found)
+	return withoutSecrets(run(ctx, root, args, out))
+}
+
+func run(ctx context.Context, root *ffcli.Command, args []string, out io.Writer) error {
 	var help string
 	known := map[string]bool{}
 	prepare(root, &help, known)
@@ -261,7 +268,7 @@ func arrange(c *ffcli.Command, args []string, typed typedFlags) ([]string, error
 var elsewhere = map[string]string{"promote": "update", "upgrade": "update", "deploy": "update", "release": "update",
 	"push": "update", "undo": "rollback", "revert": "rollback", "build": "bundle", "pack": "bundle", "list": "status",
 	"ls": "status", "ps": "status", "boxes": "status", "logs": "why", "explain": "why", "describe": "why",
-	"audit": "history", "log": "history", "config": "set", "pause": "hold", "unhold": "resume", "remove": goes,
+	"audit": "history", "log": "history", "config": "set", "unhold": "resume", "remove": goes,
 	"delete": goes, "rm": goes, "uninstall": goes, "register": "enroll", "install": "enroll"}
 
 const goes = "set COMPONENT=|forget LABEL"

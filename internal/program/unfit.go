@@ -11,7 +11,7 @@ import (
 )
 
 // unfit is the value that a flag can't have. The libraries put many words around that error, and of
-// numbers and times they only say "parse error".
+// numbers they only say "parse error".
 type unfit struct {
 	of   *ffcli.Command
 	name string

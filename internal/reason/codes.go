@@ -48,6 +48,7 @@ const (
 	Package         Code = "package"
 	Paused          Code = "paused"
 	Pipeline        Code = "pipeline"
+	Postponed       Code = "postponed"
 	Refused         Code = "refused"
 	Replacing       Code = "replacing"
 	Replay          Code = "replay"

@@ -82,7 +82,8 @@ var table = []Entry{
 	{
 		Code: Wave, Actor: Nobody, Severity: Pause,
 		Means: "the box begins once the wave before its own has been healthy for long enough",
-		Do:    "nothing: 'sluice status' shows what that wave waits for. To skip the waves, run 'sluice continue -now'",
+		Do: "nothing: 'sluice status' shows what that wave waits for. To skip the waves, run 'sluice continue " +
+			"COMPONENT -channel CHANNEL -now'",
 	},
 	{
 		Code: Group, Actor: Nobody, Severity: Pause,
@@ -93,13 +94,13 @@ var table = []Entry{
 	{
 		Code: Paused, Actor: Operator, Severity: Pause,
 		Means: "an operator has paused the rollout",
-		Do:    "run 'sluice continue', or roll back",
+		Do:    "run 'sluice continue COMPONENT -channel CHANNEL', or roll back",
 	},
 	{
 		Code: Stopped, Actor: Operator, Severity: Pause,
 		Means: "the promote has failed on the witnesses of a wave, so no other box begins",
 		Do: "see 'sluice why' for the box that failed, then roll back or promote a fix. If it was not the fault of the " +
-			"promote, run 'sluice continue -now'",
+			"promote, run 'sluice continue COMPONENT -channel CHANNEL -now'",
 	},
 	{
 		Code: Interrupted, Actor: Nobody, Severity: Obstacle, Retry: RetryLimited,
@@ -297,6 +298,11 @@ var table = []Entry{
 		Code: Held, Actor: Owner, Severity: Pause, Retry: RetryAlways,
 		Means: "the box's owner has stopped updates",
 		Do:    "run 'sluice resume' on the box to allow them",
+	},
+	{
+		Code: Postponed, Actor: Nobody, Severity: Remark,
+		Means: "the owner's hold ends by itself, by the clock of the box",
+		Do:    "nothing: updates and repairs go on then",
 	},
 	{
 		Code: Configuration, Actor: Owner, Severity: Fault, Retry: RetryAlways,

@@ -33,6 +33,7 @@ const (
 	maxWindow   = 8 << 20 // bytes that the decompression of one stream remembers
 	chunk       = 64 << 10
 	smallFiles  = 1 << 20 // bytes of both together; a release may have thousands
+	tinyDelta   = 512     // bytes up to which it pays to try other ways
 )
 
 // The streams of a delta, each compressed by itself.
@@ -230,14 +231,14 @@ func (c *counted) ReadByte() (byte, error) {
 	return b, err
 }
 
-// maxInput is the most bytes of a file that Make takes. A 32-bit process has 2 or 3 GiB of addresses, and Make needs
+// MaxInput is the most bytes of a file that Make takes. A 32-bit process has 2 or 3 GiB of addresses, and Make needs
 // eight times the size of both files. Apply reads files part by part, and has no such limit.
-const maxInput int64 = min(MaxFile, math.MaxInt/16)
+const MaxInput int64 = min(MaxFile, math.MaxInt/16)
 
 // CheckSize returns an error if a file of this size is too large for Make.
 func CheckSize(size int64) error {
-	if size > maxInput {
-		return fmt.Errorf("a file for a delta can have at most %d bytes on this machine", maxInput)
+	if size > MaxInput {
+		return fmt.Errorf("a file for a delta can have at most %d bytes on this machine", MaxInput)
 	}
 	return nil
 }
@@ -269,7 +270,49 @@ func Make(old, new []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return h.write(old, new, blocks, newPredictor(was, is, f, blocks))
+	delta, err := h.write(old, new, blocks, newPredictor(was, is, f, blocks))
+	if err != nil || len(h.regions) > 0 || len(delta) > tinyDelta {
+		return delta, err
+	}
+	for _, fewer := range simpler(old, new, blocks) {
+		other, err := h.write(old, new, fewer, nil)
+		if err != nil {
+			return nil, err
+		}
+		if len(other) < len(delta) {
+			delta = other
+		}
+	}
+	return delta, nil
+}
+
+// simpler returns other ways to make a file without references, which need fewer streams. Each that is not empty
+// costs nine bytes, and that is much of a tiny delta.
+func simpler(old, new []byte, blocks []block) (ways [][]block) {
+	if exact := withoutCorrections(old, new, blocks); !slices.Equal(exact, blocks) {
+		ways = append(ways, exact)
+	}
+	if len(blocks) > 0 && len(old)+len(new) <= smallFiles { // all of the old file is then the dictionary
+		ways = append(ways, nil)
+	}
+	return ways
+}
+
+// withoutCorrections returns the parts of blocks that are the same in both files, and long enough for a copy.
+func withoutCorrections(old, new []byte, blocks []block) (exact []block) {
+	for _, b := range blocks {
+		begin := uint64(0)
+		for i := uint64(0); i <= b.len; i++ {
+			if i < b.len && old[b.old+i] == new[b.new+i] {
+				continue
+			}
+			if i-begin >= worthIt && len(exact) < maxBlocks {
+				exact = append(exact, block{b.old + begin, b.new + begin, i - begin})
+			}
+			begin = i + 1
+		}
+	}
+	return exact
 }
 
 // match finds what both files have: first by what the references mean, and then by where they lead.
@@ -286,40 +329,11 @@ func (h *Head) match(old, new []byte, was, is *side, f *fields, to *program) ([]
 	return match(places(old, was, f, p.moved), places(new, is, theirs, func(at uint64) uint64 { return at })), nil
 }
 
-// write writes the delta for a list of blocks.
+// write writes the delta for a list of blocks. Without references, p may be nil.
 func (h *Head) write(oldFile, new []byte, blocks []block, p *predictor) ([]byte, error) {
-	var out [streams][]byte
-	put := func(stream int, v uint64) { out[stream] = binary.AppendUvarint(out[stream], v) }
-	end, last := uint64(0), uint64(0) // in the new and in the old file
-	c := corrections{put: put}
-	part, fix := make([]byte, chunk), make([]byte, chunk)
-	for _, b := range blocks {
-		gap := b.new - end
-		put(streamGaps, gap)
-		put(streamSizes, b.len)
-		jump := int64(b.old - last - gap)
-		put(streamJumps, uint64(jump<<1^jump>>63))
-		out[streamBytes] = append(out[streamBytes], new[end:b.new]...)
-		for done := uint64(0); done < b.len; done += chunk {
-			n := min(chunk, b.len-done)
-			part, fix, actual := part[:n], fix[:n], new[b.new+done:b.new+done+n]
-			copy(part, oldFile[b.old+done:])
-			clear(fix)
-			correct := func(from, to int) {
-				for i := from; i < to; i++ {
-					if part[i] != actual[i] {
-						fix[i], part[i] = actual[i]-part[i], actual[i]
-					}
-				}
-			}
-			p.apply(part, b.old+done, b.new+done, correct)
-			correct(0, len(part))
-			out[streamFixes] = c.add(out[streamFixes], fix)
-		}
-		end, last = b.new+b.len, b.old+b.len
-	}
-	c.flush()
-	out[streamBytes] = append(out[streamBytes], new[end:]...)
+	w := newStreamWriter()
+	w.add(piece{data: oldFile}, piece{data: new}, blocks, p)
+	w.corrections.flush()
 	old, err := spare(bytes.NewReader(oldFile), h.OldSize, blocks)
 	if err != nil {
 		return nil, err
@@ -333,7 +347,7 @@ func (h *Head) write(oldFile, new []byte, blocks []block, p *predictor) ([]byte,
 		return nil, err
 	}
 	var body []byte
-	for i, s := range out {
+	for i, s := range w.out {
 		if i == streamBytes && old != nil {
 			if enc, err = newEncoder(small, zstd.WithEncoderDictRaw(spareID, old)); err != nil {
 				return nil, err
@@ -355,7 +369,7 @@ func newEncoder(small bool, more ...zstd.EOption) (*zstd.Encoder, error) {
 		level, most = zstd.SpeedBetterCompression, smallFiles
 	}
 	return zstd.NewWriter(nil, append([]zstd.EOption{zstd.WithEncoderLevel(level), zstd.WithWindowSize(most),
-		zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false)}, more...)...)
+		zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false), zstd.WithZeroFrames(false)}, more...)...)
 }
 
 // spare returns the bytes of the old file that no copy takes. New code is like the old code in whose place it
@@ -387,33 +401,3 @@ const (
 	minSpare = 8
 	maxSpare = 4 << 20
 )
-
-// corrections writes what is to be added to predicted bytes: mostly nothing.
-type corrections struct {
-	put           func(stream int, v uint64)
-	zeros, wrongs uint64
-}
-
-func (c *corrections) add(fixes, part []byte) []byte {
-	for _, b := range part {
-		if b == 0 {
-			c.zeros++
-			continue
-		}
-		if c.zeros > 0 || c.wrongs == 0 {
-			c.flush()
-			c.put(streamZeros, c.zeros)
-			c.zeros = 0
-		}
-		c.wrongs++
-		fixes = append(fixes, b)
-	}
-	return fixes
-}
-
-func (c *corrections) flush() {
-	if c.wrongs > 0 {
-		c.put(streamWrongs, c.wrongs)
-		c.wrongs = 0
-	}
-}

@@ -26,6 +26,21 @@ type Change struct {
 	Downloaded int64 `json:"downloaded"`
 }
 
+// Changes returns those of which some pointers tell, the newest last.
+func Changes(pointers []contract.Pointer) []Change {
+	changes := []Change{}
+	for _, p := range pointers {
+		for _, a := range p.Payload.Audit {
+			changes = append(changes, Change{Component: p.Component, Channel: p.Channel, Action: a.Action, From: a.From,
+				To: a.To, By: a.Actor, At: a.At})
+		}
+	}
+	slices.SortStableFunc(changes, func(a, b Change) int {
+		return cmp.Or(a.At.Compare(b.At.Time), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Channel, b.Channel))
+	})
+	return changes
+}
+
 // CountOutcomes counts how changes ended on the boxes. current are the pointers: of their promotes the verdict knows
 // more than how they ended.
 func CountOutcomes(changes []Change, rows []Row, current []contract.Pointer) {

@@ -62,21 +62,27 @@ func ByHealth(rows []Row) []Row {
 	return sorted
 }
 
-// Find returns the rows that all words are about: a component, a channel, a version, a state, the code of a reason, a
-// platform, or a part of a box's name.
+// IsAbout reports whether a word is a row's component, channel, version, state, code or platform, or a part of the name
+// of its box.
+func (r *Row) IsAbout(word string) bool {
+	// The code comes last, and only if it can be one: to parse the reasons of a large fleet takes a while.
+	return word != "" && (strings.Contains(r.Label, word) || slices.Contains(r.plainWords(), word) ||
+		(r.Reason != "" && word == string(r.Code())))
+}
+
+func (r *Row) plainWords() []string {
+	return []string{r.Label, r.Fleet, r.Component, r.Channel, r.Running, string(r.State), r.Platform}
+}
+
+// Find returns the rows that all words are about.
 func Find(rows []Row, words []string) ([]Row, error) {
-	about := func(r Row) []string {
-		return []string{r.Label, r.Fleet, r.Component, r.Channel, r.Running, string(r.State), string(r.Code()), r.Platform}
-	}
 	rest := rows
 	for _, word := range words {
-		is := func(r Row) bool {
-			return word != "" && (slices.Contains(about(r), word) || strings.Contains(r.Label, word))
-		}
+		is := func(r Row) bool { return r.IsAbout(word) }
 		if !slices.ContainsFunc(rows, is) && len(rows) > 0 {
 			var known []string
 			for _, r := range rows {
-				known = append(known, about(r)...)
+				known = append(append(known, r.plainWords()...), string(r.Code()))
 			}
 			return nil, outcome.Unknown("box, component, channel, version or state", word, known, "sluice status -all")
 		}
@@ -114,11 +120,15 @@ func Troubles(rows []Row) [][]Row {
 		component, channel, running, target string
 		code                                reason.Code
 		state                               State
+		turn                                reason.Text // each wave, and each group, waits for something else
 	}
 	found := [][]Row{}
 	at := map[trouble]int{}
 	for _, r := range rows {
-		t := trouble{r.Component, r.Channel, r.Running, r.Target, r.Code(), r.State}
+		t := trouble{r.Component, r.Channel, r.Running, r.Target, r.Code(), r.State, ""}
+		if t.code.AwaitsOthers() {
+			t.turn = r.Reason
+		}
 		i, known := at[t]
 		if !known {
 			i = len(found)
@@ -183,7 +193,8 @@ func (c Counts) String() string {
 
 // Note is what a person reads below a row: the reason, without a code that only repeats the state.
 func (r Row) Note() string {
-	reasons := r.Reason.List()
+	// That code only keeps a box from counting as late.
+	reasons := slices.DeleteFunc(r.Reason.List(), func(why reason.Reason) bool { return why.Code == reason.Turn })
 	switch {
 	case r.State == Silent && r.At != "": // Seen says the same
 		return ""

@@ -1,8 +1,6 @@
 package status
 
 import (
-	"slices"
-
 	"sluice/internal/contract"
 	"sluice/internal/waves"
 )
@@ -29,10 +27,8 @@ func RecordOf(p contract.Pointer, rows []Row, evidence waves.Evidence) Record {
 			continue
 		}
 		// A silent box, or one that is about to try again, has no verdict on it now.
-		last := slices.IndexFunc(r.Endings, func(e contract.Ended) bool {
-			return e.Version == version && (EndedWell(e) || EndedBadly(e))
-		})
-		failedBefore := last >= 0 && EndedBadly(r.Endings[last]) && r.Endings[last].Reason.Code().Blames()
+		failure, failed := r.LastFailure(version)
+		failedBefore := failed && failure.Reason.Code().Blames()
 		switch {
 		case verdict.Progress == Done && verdict.Health == Healthy:
 			record.Healthy = append(record.Healthy, contract.Label(r.Label))
@@ -43,4 +39,14 @@ func RecordOf(p contract.Pointer, rows []Row, evidence waves.Evidence) Record {
 		}
 	}
 	return record
+}
+
+// LastFailure returns how a release has ended on the box the last time that it was tried, if that was badly.
+func (r Row) LastFailure(version contract.Version) (_ contract.Ended, failed bool) {
+	for _, e := range r.Endings {
+		if e.Version == version && (EndedWell(e) || EndedBadly(e)) {
+			return e, EndedBadly(e)
+		}
+	}
+	return contract.Ended{}, false
 }

@@ -30,6 +30,21 @@ func Untaken(p contract.Pointer, rows []Row) bool {
 	return failed
 }
 
+// HalfRun reports whether at least half of the boxes that follow a pointer run its current release.
+func HalfRun(p contract.Pointer, rows []Row) bool {
+	trusted := Trusted(rows)
+	followers, running := 0, 0
+	for _, r := range rows {
+		if trusted(r) && r.Follows(p.Target()) {
+			followers++
+			if r.Running == string(p.Payload.Current.Version) {
+				running++
+			}
+		}
+	}
+	return running > 0 && 2*running >= followers
+}
+
 // Back returns the release to which a rollback goes: the newest one before that a box has ever run. If no
 // box has run any of them, it is the one before; "" if there is none.
 func Back(p contract.Pointer, rows []Row) contract.Version {
@@ -95,7 +110,9 @@ func replaced(p contract.Pointer, v contract.Version) contract.Time {
 		if a.To == string(v) {
 			break
 		}
-		at = a.At
+		if at = a.At; a.From == string(v) { // a setup that was only encrypted again is the To of no entry
+			break
+		}
 	}
 	return at
 }

@@ -42,6 +42,8 @@ type Rollout struct {
 	Reason     reason.Text        `json:"reason"` // of the first that has failed, or else of the first that is mute
 	By         string             `json:"by"`     // who has paused it
 
+	Forgotten contract.Label `json:"forgotten,omitzero"` // the witness whose failure has become that pause
+
 	Evidence waves.Evidence `json:"-"`
 }
 
@@ -55,6 +57,11 @@ func (r Rollout) Target() contract.Target {
 
 // NeedsPerson reports whether the rollout does not go on by itself, although nobody has decided so.
 func (r Rollout) NeedsPerson() bool { return r.State == RolloutStopped || r.State == RolloutStalled }
+
+// StoppedBy reports whether the rollout has stopped, and a box is among the witnesses that have failed.
+func (r Rollout) StoppedBy(label contract.Label) bool {
+	return r.State == RolloutStopped && slices.Contains(r.Failed, label)
+}
 
 // RolloutOf judges the rollout of a pointer. rows are those of all boxes.
 func RolloutOf(p contract.Pointer, evidence waves.Evidence, rows []Row, now time.Time) Rollout {
@@ -72,6 +79,7 @@ func RolloutOf(p contract.Pointer, evidence waves.Evidence, rows []Row, now time
 		r.State = RolloutPaused
 		r.Since = signed.Pause.At
 		r.By = signed.Pause.By
+		r.Forgotten = signed.Pause.Failed
 	}
 	return r
 }
@@ -205,6 +213,8 @@ func (r Rollout) Describe(now time.Time) string {
 		why = ": " + string(r.Reason)
 	}
 	switch {
+	case r.Forgotten != "":
+		return fmt.Sprintf("paused%s, in %s. It had failed on %s, which is forgotten", since, wave, r.Forgotten)
 	case r.State == RolloutPaused && r.Waves > 1:
 		return fmt.Sprintf("paused by %s%s, in %s", r.By, since, wave)
 	case r.State == RolloutPaused:
@@ -232,20 +242,11 @@ func (r Rollout) Describe(now time.Time) string {
 // Remedy returns the commands with which an operator ends a pause, a stop or a stall; "" if there is none.
 func (r Rollout) Remedy() string {
 	target := fmt.Sprintf("%s -channel %s", r.Component, r.Channel)
-	switch r.State {
-	case RolloutPaused, RolloutStalled:
-		return "sluice continue " + target
-	case RolloutStopped:
+	switch {
+	case r.State == RolloutStopped, r.Forgotten != "":
 		return "sluice rollback " + target
+	case r.State == RolloutPaused, r.State == RolloutStalled:
+		return "sluice continue " + target
 	}
 	return ""
-}
-
-// RanBefore reports whether a box has the current release from an earlier promote. Then the waves of this one don't
-// decide whether the release is any good: one box that fails them must not push a rollback past it.
-func RanBefore(p contract.Pointer, rows []Row) bool {
-	target := contract.Target{Component: p.Component, Channel: p.Channel}
-	return slices.ContainsFunc(rows, func(r Row) bool {
-		return r.Follows(target) && r.Running == string(p.Payload.Current.Version) && !r.ended
-	})
 }

@@ -59,8 +59,12 @@ func DownComponents(rows []Row) (down []contract.Component) {
 
 // OutOfService reports whether a service of the component does not work, or not yet.
 func (r *Row) OutOfService() bool {
-	return r.State == RollbackFailed ||
-		r.Reason != "" && r.Reason.List().Has(reason.Down, reason.Looping, reason.Hung, reason.Starting)
+	return r.Broken() || r.Reason != "" && r.Reason.List().Has(reason.Starting)
+}
+
+// Broken reports whether a service of the component has failed.
+func (r *Row) Broken() bool {
+	return r.State == RollbackFailed || r.Reason != "" && r.Reason.List().Has(reason.Down, reason.Looping, reason.Hung)
 }
 
 // Restarts reports whether services of the component are being stopped or started, or are about to be.

@@ -44,7 +44,7 @@ const (
 
 // Times after which a box needs attention.
 const (
-	SilentAfter = 15 * time.Minute // without a heartbeat; one is due every five minutes
+	SilentAfter = contract.SilentAfter
 	LateAfter   = 10 * time.Minute // still on the old version after a promote
 
 	SlowAfter = time.Duration(contract.MaxGate) + 5*time.Minute // still installing a release
@@ -67,6 +67,9 @@ type observation struct {
 func newRow(beat Heartbeat, name contract.Component, c contract.ComponentStatus, p *contract.Pointer,
 	now time.Time) Row {
 	age, ahead := beat.Age(now)
+	if c.Result != nil && c.Result.Reason.Confined() != c.Result.Reason { // rare, and rows are many
+		c.Result = editResult(c.Result, confined)
+	}
 	o := observation{ComponentStatus: c, pointer: p, now: now, age: age, drift: driftOf(c)}
 	r := Row{
 		Label: string(beat.Label), Fleet: beat.Fleet, Platform: string(beat.Platform), Speaks: beat.Speaks,
@@ -216,6 +219,11 @@ func (o observation) describe() (State, reason.List) {
 	if o.gaveUp() == "" && state != Behind { // there, the first reason says why
 		slices.SortStableFunc(reasons, func(a, b reason.Reason) int { return cmp.Compare(urgency(b), urgency(a)) })
 	}
+	for _, r := range o.Pending.List() { // last, whatever the state: it is never the cause of one
+		if r.Code == reason.Postponed && o.Held {
+			reasons = append(reasons, r)
+		}
+	}
 	return state, reasons
 }
 
@@ -340,10 +348,11 @@ func (o observation) late(state State, reasons reason.List, ahead time.Duration)
 	return o.now.Sub(o.due) > LateAfter
 }
 
-// waits returns what fetch says that the component waits for, except what only repeats the last result.
+// waits returns what fetch says that the component waits for, except what only repeats the last result, and the end of
+// a hold.
 func (o observation) waits() reason.List {
 	return slices.DeleteFunc(o.Pending.List(), func(r reason.Reason) bool {
-		return o.Result != nil && !o.Gone && o.Result.Reason.Repeats(r)
+		return r.Code == reason.Postponed || o.Result != nil && !o.Gone && o.Result.Reason.Repeats(r)
 	})
 }
 

@@ -36,6 +36,9 @@ func TestStates(t *testing.T) {
 		}
 		return c
 	}
+	postponed := runs("", contract.NodeDown)
+	postponed.Held = true
+	postponed.Pending = "postponed: x"
 	stopped := runs("", contract.NodeDown)
 	stopped.Running, stopped.Result = "1", res(outcome.RolledBack, "gate: x")
 	for name, c := range map[string]struct {
@@ -94,7 +97,9 @@ func TestStates(t *testing.T) {
 			"stuck: …", true},
 		"recovery is at work": {roll("reverting", "", 2, time.Minute), p, 0, Rolling,
 			"rolling: …", false},
-		"held": {status{Running: "1", Held: true}, p, 0, Held, "held: …", false},
+		"held":                         {status{Running: "1", Held: true}, p, 0, Held, "held: …", false},
+		"held for some time, and down": {postponed, p, 0, Down, "down: 0: x; postponed: x", true},
+		"its hold has ended just now":  {status{Running: "1", Pending: "postponed: x"}, p, 0, Waiting, "unseen", false},
 		"held, and ready": {status{Running: "1", Held: true, Result: res(outcome.Deferred, "held: x")}, p, 0, Held,
 			"held: …", false},
 		"behind": {status{Running: "1"}, &old, 0, Behind, "behind", true},

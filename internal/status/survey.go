@@ -21,6 +21,7 @@ type Survey struct {
 	Rows       []Row
 	Unaccepted int // boxes
 	Rollouts   []Rollout
+	Unjudged   bool // some are missing, because their receipts can't be read
 	Trust      trust.Set
 }
 

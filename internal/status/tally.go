@@ -66,7 +66,7 @@ func (t Tally) InOrder(p contract.Pointer) []Row {
 
 // Remaining returns about how long the boxes that are not blocked will still need; 0 if nobody can tell.
 func (t Tally) Remaining(p contract.Pointer, now time.Time) time.Duration {
-	if HasRollout(p) {
+	if HasRollout(p) || slices.ContainsFunc(t.Rows, func(r Row) bool { return r.Code().AwaitsOthers() }) {
 		return 0
 	}
 	var last time.Time

@@ -146,12 +146,18 @@ func (r Row) progressOn(setup setupPromote, release Progress) Progress {
 	last := r.LastEnding()
 	// That it fails again is no news, unless nothing runs in its place.
 	newFailure := r.GaveUp() && earlier && since(last.At) && (!r.failedBefore() || r.Running == "")
+	// A release that waits for its wave, or has stopped, leaves the values to the build that runs. A row that is down
+	// does not say what it waits for.
+	waits := slices.ContainsFunc(r.Reason.List(), func(why reason.Reason) bool { return why.Code.AwaitsOthers() })
+	aside := setup.changes == ItsValues && r.Running != "" &&
+		(waits || r.down() && !r.ended && r.Pointer != nil && HasRollout(*r.Pointer))
+	stays := r.Running == r.Target || aside
 	switch {
 	case r.ValuesUntried && r.Held:
 		return Postponed
 	case r.ValuesUntried && (setup.changes != 0 || r.triesNext):
 		return Unfinished
-	case r.down() && r.Running == r.Target && since(r.downSince) && setup.changes != 0:
+	case r.down() && stays && since(r.downSince) && setup.changes != 0:
 		return Failed
 	case newFailure:
 		return release
@@ -165,7 +171,8 @@ func (r Row) progressOn(setup setupPromote, release Progress) Progress {
 		return Done
 	case setup.changes == 0, r.Code() == reason.NoPointer:
 		return Done
-	case release == Done, r.down() && r.Running == r.Target:
+	case release == Done, r.down() && stays:
+	case aside && r.State == Waiting && !r.Reason.List().Has(reason.Unprobed, reason.Starting):
 	case release == Failed && r.Running != "" && (setup.changes == ItsValues || !since(last.At)):
 		// What runs in its place gets the values.
 	case release == Failed && setup.changes == ItsValues && !since(last.At): // only those of other boxes have changed

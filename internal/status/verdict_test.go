@@ -189,6 +189,9 @@ func TestTallyOfASetup(t *testing.T) {
 	applied := running(p, "2").ended(outcome.Applied, "", before)
 	failedBefore := running(p, "1").ended(outcome.RolledBack, "gate: x", before)
 	blocked := running(p, "").ended(outcome.Deferred, "needs: x", before)
+	older := running(pointerAt("hello", releasePromoted-1), "1").ended(outcome.Applied, "", releasePromoted-1)
+	older.pointer = pointerAt("hello", releasePromoted)
+	older.pointer.Payload.Rollout = &contract.Rollout{Pause: &contract.Pause{On: true}}
 	done, left, held := Tally{Done: 1}, Tally{Left: 1}, Tally{Held: 1}
 	failed := Tally{Failed: 1, Proven: 1}
 	for name, c := range map[string]struct {
@@ -210,6 +213,11 @@ func TestTallyOfASetup(t *testing.T) {
 		"was down before": {applied.node("service:a", contract.NodeDown, before+1), ItsValues, done},
 		"is down, and tries them": {applied.node("service:a", contract.NodeDown, before+1).waits("new-values"), ItsValues,
 			left},
+		"has them, and a release has stopped": {older.waits("stopped: x"), ItsValues, done},
+		"fails with them, and a release waits": {older.waits("wave: x").keepsValues(outcome.RolledBack, "gate: x", after),
+			ItsValues, failed},
+		"goes down with them, and a release is paused": {older.waits("paused: x").node("service:a", contract.NodeDown, after),
+			ItsValues, Tally{Failed: 1, Down: 1, Proven: 1}},
 		"had failed before":      {failedBefore, ItsValues, done},
 		"failed, and tries them": {failedBefore.waits("new-values"), ItsValues, left},
 		"failed, and is held":    {failedBefore.waits("held: x").with(hold), ItsValues, held},

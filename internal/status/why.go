@@ -45,6 +45,8 @@ func (r Row) Explain(code reason.Code) Explanation {
 	case ran && p != nil && len(Undone(p.Payload)) > 0 && len(p.Payload.WithData) == 0:
 		e.Do = fmt.Sprintf("read its last log lines in the reason. If %s can't read newer data, and its manifest has "+
 			`"data": run 'sluice rollback %s -channel %s -with-data'`, r.Target, p.Component, p.Channel)
+	case code.AwaitsOthers() && p != nil:
+		e.Do = strings.NewReplacer("COMPONENT", string(p.Component), "CHANNEL", string(p.Channel)).Replace(e.Do)
 	case len(r.WaitsFor) > 0 && r.State == Rolling && code == r.Code():
 		e.Do = fmt.Sprintf("if this lasts, run 'systemctl status %[1]s' on the box. If a service does not stop, end it "+
 			"with 'systemctl kill -s KILL %[1]s'", strings.Join(r.WaitsFor, " "))

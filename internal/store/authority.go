@@ -8,6 +8,7 @@ import (
 
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
+	"sluice/internal/plaintext"
 )
 
 // maxBundle is how many bytes a file of certificate authorities may have. A distribution's has about 250 KB.
@@ -35,7 +36,7 @@ func s3Authorities(id Identity) (*x509.CertPool, error) {
 		if err != nil {
 			return nil, outcome.Config("the authority of the store's certificate: %w", err)
 		}
-		if !pool.AppendCertsFromPEM(data) {
+		if !pool.AppendCertsFromPEM(plaintext.Clean(data)) {
 			return nil, outcome.Config("%q holds no certificate", origin(file))
 		}
 	}

@@ -89,7 +89,7 @@ func openIn(root *os.Root, key string) (*os.File, fs.FileInfo, error) {
 // noFolder is the error of a store whose own folder can't be used. To a reader it is
 // not one that holds nothing.
 func noFolder(err error) error {
-	return outcome.Config("the folder of the store can't be used, make it first: %s", err)
+	return outcome.Config("the folder of the store can't be used, mount it or make it first: %s", err)
 }
 
 func dirError(err error) error {

@@ -20,6 +20,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/outcome"
+	"sluice/internal/plaintext"
 )
 
 // Names of the files that a box proves itself to a door with.
@@ -112,7 +113,7 @@ func readIdentity(path string) ([]byte, error) {
 	if err != nil {
 		return nil, outcome.Config("%w", err)
 	}
-	return data, nil
+	return plaintext.Clean(data), nil
 }
 
 func (d *door) String() string              { return d.base }
@@ -157,6 +158,9 @@ func (d *door) ask(ctx context.Context, method, key, query string, header map[st
 
 // refusal is the error of an answer that is none of those wanted.
 func (d *door) refusal(a *http.Response) error {
+	if word := a.Header.Get(RefusalHeader); word != "" {
+		return Refusal(word)
+	}
 	text, _ := io.ReadAll(io.LimitReader(a.Body, 200))
 	said := fmt.Sprintf("%d %s", a.StatusCode, line(string(text)))
 	switch a.StatusCode {

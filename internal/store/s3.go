@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/md5"
@@ -31,6 +32,8 @@ const (
 	s3Connections = 256 // that wait for the next request: a new one costs several round trips
 
 	maxPage    = 8 << 20 // bytes of a part of a listing: 1,000 keys and what is told of them
+	maxTags    = 1 << 18 // of XML in a part: 10,000 keys
+	maxKeys    = 1 << 14 // in a part. Decoded, an empty one takes sixty times its bytes
 	maxPages   = 1 << 11 // of a listing. They may have fewer keys, or none
 	maxEntries = 1 << 20 // in a listing: ten for each box of a fleet of 100,000
 )
@@ -48,13 +51,19 @@ func (p pages) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 	}
 	a, err := p.RoundTripper.RoundTrip(r)
-	if err == nil && strings.Contains(r.URL.RawQuery, "list-type=") {
-		a.Body = struct {
-			io.Reader
-			io.Closer
-		}{io.LimitReader(a.Body, maxPage), a.Body}
+	if err != nil || !strings.Contains(r.URL.RawQuery, "list-type=") {
+		return a, err
 	}
-	return a, err
+	defer a.Body.Close()
+	page, err := readAll(a.Body, a.ContentLength, maxPage)
+	if err != nil {
+		return nil, err
+	}
+	if bytes.Count(page, []byte("<")) > maxTags || bytes.Count(page, []byte("Contents")) > 2*maxKeys {
+		return nil, fmt.Errorf("%w: over %d keys or %d tags in a part of a listing", ErrTooLarge, maxKeys, maxTags)
+	}
+	a.Body = io.NopCloser(bytes.NewReader(page))
+	return a, nil
 }
 
 type s3 struct {

@@ -112,7 +112,7 @@ func concurrently(first, second func() error) error {
 
 // require returns an error unless the server honours this kind of condition, and the form in which it wants the ETag.
 func (s *s3) require(ctx context.Context, cond Condition) (etagForm, error) {
-	if cond.IfNone {
+	if cond.IfNone && !cond.Untested {
 		if _, err := s.ifNone.require(func() (etagForm, error) { return quoted, s.testIfNone(ctx) }); err != nil {
 			return quoted, err
 		}

@@ -158,6 +158,8 @@ func TestAnIdentityThatFailsIsTheLast(t *testing.T) {
 		"an identity of another name":   {box(keys("box", "box")), nil},
 		"an identity without secret":    {box("[default]\naws_access_key_id = box"), nil},
 		"an identity that is damaged":   {box("[default]\naws_secret_access_key hunter2"), nil},
+		"an identity in UTF-16":         {box("\xff\xfe[\x00"), nil},
+		"an identity with CR alone":     {box(strings.ReplaceAll(keys("default", "box"), "\n", "\r")), nil},
 		"an unreadable identity":        {named{"identity/s3/file": ""}, nil},
 		"a profile that is not there":   {config(keys("default", "user")), ops},
 		"a profile without files":       {nil, ops},

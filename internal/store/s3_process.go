@@ -2,13 +2,14 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os/exec"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"sluice/internal/contract"
 )
 
 // processTime is how long a credential_process may take. It may wait for a person to unlock a vault.
@@ -32,7 +33,7 @@ func runCredentialProcess(commandLine string) (credentials.Value, error) {
 		AccessKeyID, SecretAccessKey, SessionToken string
 		Expiration                                 time.Time
 	}
-	if json.Unmarshal(out, &answer) != nil { // whose error may quote the secret
+	if contract.DecodeLenient(out, &answer) != nil { // whose error may quote the secret
 		return credentials.Value{}, errors.New("credential_process prints no JSON with AccessKeyId and SecretAccessKey")
 	}
 	return credentials.Value{AccessKeyID: answer.AccessKeyID, SecretAccessKey: answer.SecretAccessKey,

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -12,6 +13,9 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"gopkg.in/ini.v1"
+
+	"sluice/internal/durable"
+	"sluice/internal/plaintext"
 )
 
 // credentialKeys are the settings by which a profile says who it is.
@@ -69,16 +73,23 @@ func sharedProfile() (*source, error) {
 	return nil, nil
 }
 
+// maxProfiles is how many bytes a file of profiles may have: thousands of accounts fit.
+const maxProfiles = 4 << 20
+
 // settings returns the values of credentialKeys that the profile has.
 func (p *profile) settings() (map[string]string, error) {
 	found := map[string]string{}
 	for _, file := range p.files {
-		text, err := os.ReadFile(file)
+		text, err := durable.ReadNamed(file, maxProfiles)
 		if errors.Is(err, fs.ErrNotExist) && file != p.Filename {
 			continue
 		}
 		if err != nil {
 			return nil, err
+		}
+		// minio-go reads the file by its name, so it can't be cleaned here.
+		if plaintext.IsUTF16(text) || bytes.Contains(text, []byte("\r")) && !bytes.Contains(text, []byte("\n")) {
+			return nil, fmt.Errorf("%q is UTF-16, or its lines end in CR alone: save it as UTF-8, with LF or CRLF", origin(file))
 		}
 		parsed, err := ini.LoadSources(
 			ini.LoadOptions{InsensitiveKeys: true, PreserveSurroundedQuote: true, SpaceBeforeInlineComment: true}, text)

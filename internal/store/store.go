@@ -33,6 +33,14 @@ var (
 	ErrRange       = errors.New("it is not that long")
 )
 
+// A Refusal is the word for why a door does not take something, in RefusalHeader.
+type Refusal string
+
+func (r Refusal) Error() string { return "it is refused: " + line(string(r)) }
+
+// RefusalHeader has the Refusal of an answer.
+const RefusalHeader = "Sluice-Refusal"
+
 // An Object is one small object, whole.
 type Object struct {
 	Data []byte
@@ -51,6 +59,9 @@ type Stream struct {
 type Condition struct {
 	IfMatch string // only over the object with this ETag
 	IfNone  bool   // only if there is none
+	// Untested skips the test whether the server heeds IfNone. That takes a write for which a box has no right, and the
+	// operator's command has made it.
+	Untested bool
 }
 
 // An Entry is an object in a listing.

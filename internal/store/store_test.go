@@ -331,7 +331,8 @@ func TestAListingWithoutEnd(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "any")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "any")
 	keys := strings.Repeat("<Contents><Key>a/1</Key></Contents>", 1000)
-	for name, c := range map[string]struct{ pages, parts int }{"an answer": {1, 300}, "pages": {1100, 1}} {
+	for name, c := range map[string]struct{ pages, parts int }{"an answer": {1, 300}, "pages": {1100, 1},
+		"an answer of many short keys": {1, 20}} {
 		t.Run(name, func(t *testing.T) {
 			asked := 0
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

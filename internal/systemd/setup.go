@@ -2,7 +2,6 @@ package systemd
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -10,7 +9,9 @@ import (
 	"strings"
 
 	sd "github.com/coreos/go-systemd/v22/dbus"
-	"github.com/coreos/go-systemd/v22/unit"
+
+	"sluice/internal/contract"
+	"sluice/internal/unit"
 )
 
 // A setupStep is one thing that the manager does to a process before it runs the program.
@@ -160,7 +161,7 @@ func loggedErrors(ctx context.Context, u Unit) []string {
 	var said []string
 	for line := range strings.Lines(entries) {
 		var entry logEntry
-		if json.Unmarshal([]byte(line), &entry) == nil && entry.isSystemError() {
+		if contract.DecodeLenient([]byte(line), &entry) == nil && entry.isSystemError() {
 			said = append(said, strings.TrimPrefix(entry.Message, u.Name+": "))
 		}
 	}
@@ -168,7 +169,7 @@ func loggedErrors(ctx context.Context, u Unit) []string {
 }
 
 // options returns the lines of a unit's file and of its drop-ins, as far as they can be read.
-func (l *Live) options(ctx context.Context, u Unit) []*unit.UnitOption {
+func (l *Live) options(ctx context.Context, u Unit) unit.Opts {
 	var dropIns []string
 	_ = l.talk(ctx, func(c *sd.Conn) error {
 		property, err := c.GetUnitPropertyContext(ctx, u.Name, "DropInPaths")
@@ -177,10 +178,10 @@ func (l *Live) options(ctx context.Context, u Unit) []*unit.UnitOption {
 		}
 		return err
 	})
-	var options []*unit.UnitOption
+	var options unit.Opts
 	for _, path := range append([]string{u.FragmentPath}, dropIns...) {
 		text, _ := os.ReadFile(path)
-		parsed, _ := unit.DeserializeOptions(strings.NewReader(strings.ReplaceAll(string(text), "%i", instance(u.Name))))
+		parsed, _ := unit.Parse([]byte(strings.ReplaceAll(string(text), "%i", instance(u.Name))))
 		options = append(options, parsed...)
 	}
 	return options
@@ -197,17 +198,17 @@ const maxQuoted = 4
 
 // suspects returns the directives of a unit that ask for a step. If the manager has named a path that some of them
 // have, it returns only those.
-func (s setupStep) suspects(options []*unit.UnitOption, said []string) []string {
-	if hasPre := slices.ContainsFunc(options, func(o *unit.UnitOption) bool { return o.Name == execStartPre }); hasPre &&
+func (s setupStep) suspects(options unit.Opts, said []string) []string {
+	if hasPre := slices.ContainsFunc(options, func(o unit.Option) bool { return o.Name == execStartPre }); hasPre &&
 		s.name == "NAMESPACE" && strings.Contains(strings.Join(said, " "), "/run/credentials/") {
 		return []string{"ExecStartPre= beside LoadCredential=, which takes systemd 252"}
 	}
-	var set []*unit.UnitOption
+	var set unit.Opts
 	for _, option := range options {
 		switch {
 		case !slices.Contains(strings.Fields(s.directives), option.Name):
 		case option.Value == "": // it takes back those before it
-			set = slices.DeleteFunc(set, func(earlier *unit.UnitOption) bool { return earlier.Name == option.Name })
+			set = slices.DeleteFunc(set, func(earlier unit.Option) bool { return earlier.Name == option.Name })
 		default:
 			set = append(set, option)
 		}

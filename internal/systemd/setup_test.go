@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coreos/go-systemd/v22/unit"
+	"sluice/internal/unit"
 )
 
 func TestSuspects(t *testing.T) {
-	options, err := unit.DeserializeOptions(strings.NewReader(`[Service]
+	options, err := unit.Parse([]byte(`[Service]
 ExecStart=/opt/app/bin/app -password secret
 ExecPaths=/opt/app /lib /lib64
 ReadWritePaths=-/data
@@ -43,7 +43,7 @@ SetCredential=word:secret
 }
 
 func TestAnOldSystemdHasNoCredentialsBeforeTheStart(t *testing.T) {
-	options := []*unit.UnitOption{{Name: "ExecStartPre", Value: "/bin/true"}, {Name: "DynamicUser", Value: "yes"}}
+	options := unit.Opts{{Name: "ExecStartPre", Value: "/bin/true"}, {Name: "DynamicUser", Value: "yes"}}
 	said := []string{"Failed to set up mount namespacing: /run/systemd/unit-root/run/credentials/a.service: No such file"}
 	if got := setupSteps[226].suspects(options, said); len(got) != 1 || !strings.HasPrefix(got[0], "ExecStartPre=") {
 		t.Errorf("%q", got)

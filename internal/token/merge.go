@@ -7,7 +7,7 @@ import (
 	"sluice/internal/contract"
 )
 
-// DecodeCopy reads a copy of the object Key.
+// DecodeCopy reads a copy of one of Objects.
 func DecodeCopy(data []byte) (contract.Tokens, error) {
 	return contract.Spoken.DecodeTokens(data, maxTokens)
 }

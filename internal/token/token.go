@@ -3,6 +3,7 @@
 package token
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -16,28 +17,47 @@ import (
 	"sluice/internal/store"
 )
 
-// Key is the object with the hashes of all tokens, and the boxes that are denied. No request to a door can name it.
+// Key is the object with the boxes that are denied, and the hashes of as many tokens as fit: shard.go has the others.
+// No request to a door can name it.
 const Key = "control/door/tokens.json"
 
 // Limits of tokens.
 const (
-	maxTokens  = 4 << 20 // bytes of Key
+	maxTokens  = 4 << 20 // bytes of Key. Released doors read no more
 	Size       = 32      // bytes of a token, random
-	tokenTries = 5       // of a change, if others change the tokens at the same time
+	tokenTries = 20      // of a change, if others change the tokens at the same time
 )
+
+// errFull says that an object has no room for another token.
+var errFull = errors.New("remove the tokens of old boxes: sluice forget LABEL")
+
+// Text returns the token that is made of random bytes.
+func Text(random [Size]byte) string { return base64.RawURLEncoding.EncodeToString(random[:]) }
+
+func newText() string {
+	var random [Size]byte
+	_, _ = rand.Read(random[:]) // never fails (crypto/rand)
+	return Text(random)
+}
 
 // Make makes a token for a box and puts its hash into the store. The box's old token no
 // longer counts. The token itself is stored nowhere.
 func Make(ctx context.Context, s store.Store, label contract.Label, fleet string, now time.Time) (string, error) {
-	return MakeFor(ctx, s, contract.Token{Label: label, Fleet: fleet, At: contract.At(now)})
+	whose := contract.Token{Label: label, Fleet: fleet, At: contract.At(now)}
+	token, err := MakeFor(ctx, s, whose)
+	if errors.Is(err, errFull) {
+		return token, overflow(ctx, s, Hash(token), whose)
+	}
+	if err == nil {
+		_, err = revokeIn(ctx, s, shardOf(label, fleet), label, fleet)
+	}
+	return token, err
 }
 
-// MakeFor is Make for whoever the record says.
+// MakeFor is Make for whoever the record says, as long as Key has room.
 func MakeFor(ctx context.Context, s store.Store, whose contract.Token) (string, error) {
-	raw := make([]byte, Size)
-	_, _ = rand.Read(raw) // never fails (crypto/rand)
-	token := base64.RawURLEncoding.EncodeToString(raw)
-	return token, edit(ctx, s, func(t *contract.Tokens) {
+	token := newText()
+	return token, edit(ctx, s, Key, func(t *contract.Tokens) {
 		revoke(t, whose.Label, whose.Fleet)
 		t.Tokens[Hash(token)] = whose
 	})
@@ -45,13 +65,22 @@ func MakeFor(ctx context.Context, s store.Store, whose contract.Token) (string, 
 
 // Revoke removes the token of a person or a build server. It reports whether there was one.
 func Revoke(ctx context.Context, s store.Store, label contract.Label) (bool, error) {
-	return RevokeInFleet(ctx, s, label, "")
+	return revokeIn(ctx, s, Key, label, "")
 }
 
 // RevokeInFleet is Revoke for a box, which may belong to a fleet. Its client certificates still count.
 func RevokeInFleet(ctx context.Context, s store.Store, label contract.Label, fleet string) (bool, error) {
+	inShard, err := revokeIn(ctx, s, shardOf(label, fleet), label, fleet) // first: Key may hide that one
+	if err != nil {
+		return false, err
+	}
+	inKey, err := revokeIn(ctx, s, Key, label, fleet)
+	return inShard || inKey, err
+}
+
+func revokeIn(ctx context.Context, s store.Store, key string, label contract.Label, fleet string) (bool, error) {
 	found := false
-	err := edit(ctx, s, func(t *contract.Tokens) {
+	err := edit(ctx, s, key, func(t *contract.Tokens) {
 		before := len(t.Tokens)
 		revoke(t, label, fleet)
 		found = len(t.Tokens) < before
@@ -62,17 +91,42 @@ func RevokeInFleet(ctx context.Context, s store.Store, label contract.Label, fle
 // Deny removes the token of a box. Until Allow, its client certificates don't count either,
 // not even new ones: a captured box may renew its own.
 func Deny(ctx context.Context, s store.Store, label contract.Label, fleet string, now time.Time) error {
-	return edit(ctx, s, func(t *contract.Tokens) {
+	if _, err := revokeIn(ctx, s, shardOf(label, fleet), label, fleet); err != nil {
+		return err
+	}
+	deny := func(t *contract.Tokens) {
 		revoke(t, label, fleet)
 		allow(t, label, fleet)
 		t.Denied = append(t.Denied, contract.Token{Label: label, Fleet: fleet, At: contract.At(now)})
-	})
+	}
+	for {
+		err := edit(ctx, s, Key, deny)
+		if !errors.Is(err, errFull) {
+			return err
+		}
+		if moved, unmoved := makeRoom(ctx, s); !moved {
+			return errors.Join(err, unmoved)
+		}
+	}
 }
 
 // Allow lets the client certificates of a box count again. It reports whether they did not.
 func Allow(ctx context.Context, s store.Store, label contract.Label, fleet string) (bool, error) {
+	main, _, err := Read(ctx, s, "")
+	if err != nil {
+		return false, err
+	}
+	// A released command that has denied the box knew of no shards. That token must not come back.
+	last := lastChanges(main)[holder{label, fleet}]
+	if err := edit(ctx, s, shardOf(label, fleet), func(t *contract.Tokens) {
+		maps.DeleteFunc(t.Tokens, func(_ contract.Digest, old contract.Token) bool {
+			return old.Label == label && old.Fleet == fleet && last.After(old.At.Time)
+		})
+	}); err != nil {
+		return false, err
+	}
 	found := false
-	err := edit(ctx, s, func(t *contract.Tokens) { found = allow(t, label, fleet) })
+	err = edit(ctx, s, Key, func(t *contract.Tokens) { found = allow(t, label, fleet) })
 	return found, err
 }
 
@@ -90,40 +144,50 @@ func allow(t *contract.Tokens, label contract.Label, fleet string) bool {
 	return len(t.Denied) < before
 }
 
-func edit(ctx context.Context, s store.Store, change func(*contract.Tokens)) error {
+// edit changes Key or a shard. It writes nothing if nothing changes.
+func edit(ctx context.Context, s store.Store, key string, change func(*contract.Tokens)) error {
 	var err error
 	for range tokenTries {
-		tokens, etag, rerr := Read(ctx, s, "")
+		tokens, etag, rerr := ReadObject(ctx, s, key, "")
 		if rerr != nil {
 			return rerr
 		}
+		before := tokens.Encode()
 		change(&tokens)
-		if len(tokens.Encode()) > maxTokens {
-			return fmt.Errorf("%q of %s would be over %d bytes: remove the tokens of old boxes: sluice forget LABEL",
-				Key, s, maxTokens)
+		data := tokens.Encode()
+		switch {
+		case bytes.Equal(data, before):
+			return nil
+		case len(data) > limitOf(key):
+			return fmt.Errorf("%q of %s would be over %d bytes: %w", key, s, limitOf(key), errFull)
 		}
-		if _, err = store.PutBytes(ctx, s, Key, tokens.Encode(),
-			store.Condition{IfMatch: etag, IfNone: etag == ""}); !errors.Is(err, store.ErrConflict) {
+		_, err = store.PutBytes(ctx, s, key, data, store.Condition{IfMatch: etag, IfNone: etag == ""})
+		if !errors.Is(err, store.ErrConflict) {
 			return err
 		}
 	}
 	return err
 }
 
-// Read reads the tokens of a store, and their ETag, which is "" if there are none. If
-// the ETag equals unless, the error is store.ErrNotModified.
+// Read reads Key, and its ETag, which is "" if there is none. If the ETag equals unless, the error is
+// store.ErrNotModified.
 func Read(ctx context.Context, s store.Store, unless string) (contract.Tokens, string, error) {
+	return ReadObject(ctx, s, Key, unless)
+}
+
+// ReadObject is Read for one of Objects.
+func ReadObject(ctx context.Context, s store.Store, key, unless string) (contract.Tokens, string, error) {
 	none := contract.Tokens{Schema: contract.One, Tokens: map[contract.Digest]contract.Token{}}
-	o, err := s.Get(ctx, Key, maxTokens, unless)
+	o, err := s.Get(ctx, key, int64(limitOf(key)), unless)
 	if store.IsNotExist(err) {
 		return none, "", nil
 	}
 	if err != nil {
 		return none, unless, err
 	}
-	t, err := contract.Spoken.DecodeTokens(o.Data, maxTokens)
+	t, err := contract.Spoken.DecodeTokens(o.Data, limitOf(key))
 	if err != nil {
-		return none, o.ETag, fmt.Errorf("%q of %s: %w", Key, s, err)
+		return none, o.ETag, fmt.Errorf("%q of %s: %w", key, s, err)
 	}
 	return t, o.ETag, nil
 }

@@ -7,16 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coreos/go-systemd/v22/unit"
-
 	"sluice/internal/contract"
 )
 
 // A file is a unit file of a build.
 type file struct {
 	name string
-	data []byte
-	opts []*unit.UnitOption
+	opts Opts
 }
 
 // A Build is a manifest with its unit files.
@@ -34,52 +31,32 @@ func Open(m contract.Manifest, read func(path string) ([]byte, error)) (Build, e
 		if err != nil {
 			return b, err
 		}
-		f := file{name: name, data: data}
+		f := file{name: name}
 		if f.opts, err = Parse(data); err != nil {
-			return b, contract.In(contract.UnitsFolder+name, mistake(data, err))
+			return b, contract.In(contract.UnitsFolder+name, err)
 		}
 		b.files = append(b.files, f)
 	}
 	return b, nil
 }
 
-// mistake finds the line for which a unit file can't be read: the parser does not tell.
-func mistake(data []byte, err error) error {
-	n, goes := 0, false // on, from the line before
-	for line := range strings.Lines(string(data)) {
-		n++
-		line = strings.TrimSpace(line)
-		if !goes && line != "" && !strings.ContainsAny(line[:1], "#;[") && !strings.Contains(line, "=") {
-			return &contract.Mistake{Line: n, Err: fmt.Errorf("%q must be NAME=VALUE", line[:min(len(line), 80)])}
-		}
-		goes = strings.HasSuffix(line, `\`)
-	}
-	return err
-}
-
-// wrong is an error in a unit file, at the line of a directive with a value. The parser does not tell the
-// line. Without that directive, it is an error of the whole file.
+// wrong is an error in a unit file, at the line of a directive with a value. Without that directive, it is an error of
+// the whole file.
 func (f file) wrong(directive, value, form string, args ...any) error {
-	err, n := fmt.Errorf(form, args...), 0
-	value, _, _ = strings.Cut(value, "\n") // it may go on in the next line
-	for line := range strings.Lines(string(f.data)) {
-		n++
-		name, is, _ := strings.Cut(line, "=")
-		if is = strings.TrimSpace(is); strings.TrimSpace(name) == directive &&
-			strings.HasPrefix(value, strings.TrimRight(is, `\ `)) {
-			err = &contract.Mistake{Line: n, Err: err}
-			break
-		}
+	err := fmt.Errorf(form, args...)
+	if i := slices.IndexFunc(f.opts, func(o Option) bool { return o.Name == directive && o.Value == value }); i >= 0 {
+		err = &contract.Mistake{Line: f.opts[i].Line, Err: err}
 	}
 	return contract.In(contract.UnitsFolder+f.name, err)
 }
 
 // last returns the value of a directive that counts; "" if it is not there.
-func (f file) last(section, name string) string {
-	if all := Options(f.opts, section, name); len(all) > 0 {
-		return all[len(all)-1]
-	}
-	return ""
+func (f file) last(section, name string) string { return Last(f.opts, section, name) }
+
+// hasOwnUser reports whether a service runs as another user than root.
+func (f file) hasOwnUser() bool {
+	user := f.last("Service", "User")
+	return user != "" && user != "root" && user != "0" || IsTrue(f.opts, "Service", "DynamicUser")
 }
 
 func (b Build) file(unit string) (file, bool) {
@@ -163,7 +140,7 @@ func (b Build) checkShipped() error {
 // checkEnabled returns why a unit can't be enabled, or would never start or stop.
 func (b Build) checkEnabled(u string) error {
 	f, _ := b.file(u)
-	if !slices.ContainsFunc(section(f.opts, "Install"), func(o *unit.UnitOption) bool {
+	if !slices.ContainsFunc(section(f.opts, "Install"), func(o Option) bool {
 		return o.Name != "Also" && o.Name != "DefaultInstance"
 	}) {
 		return fmt.Errorf("the [Install] section of %q makes no link: add WantedBy=multi-user.target, or list it in inert", u)
@@ -181,7 +158,7 @@ func (b Build) checkEnabled(u string) error {
 	return nil
 }
 
-func section(opts []*unit.UnitOption, name string) (out []*unit.UnitOption) {
+func section(opts Opts, name string) (out Opts) {
 	for _, o := range opts {
 		if o.Section == name {
 			out = append(out, o)
@@ -207,7 +184,7 @@ func (b Build) checkBonds(f file) error {
 }
 
 // Starts returns the unit that a timer, path or socket starts; "" for any other unit.
-func Starts(name string, opts []*unit.UnitOption) string {
+func Starts(name string, opts Opts) string {
 	return file{name: name, opts: opts}.starts()
 }
 
@@ -262,9 +239,15 @@ func restarted(m contract.Manifest, unit string) bool {
 	return slices.ContainsFunc(m.Units.Restart, func(r contract.Restart) bool { return r.Unit == unit })
 }
 
+// commandPrefixes may stand before the program of a command line (systemd.service(5)).
+const commandPrefixes = "@-:+!| "
+
 // Program returns the program of a command line of systemd.
 func Program(line string) string {
-	first, _, _ := strings.Cut(strings.TrimLeft(line, "@-:+!| "), " ")
+	first := strings.TrimLeft(line, commandPrefixes)
+	if end := strings.IndexAny(first, " \t"); end >= 0 {
+		first = first[:end]
+	}
 	return strings.Trim(first, `"'`)
 }
 

@@ -3,6 +3,8 @@ package unit
 import (
 	"regexp"
 	"strings"
+
+	"sluice/internal/plaintext"
 )
 
 // A Line is one of sysusers.d(5) or tmpfiles.d(5).
@@ -25,7 +27,7 @@ func parseLine(text string) (l Line, ok bool) {
 
 // Lines returns the lines of a fragment of sysusers.d(5) or tmpfiles.d(5). It leaves out what has no name.
 func Lines(fragment []byte) (out []Line) {
-	for text := range strings.Lines(string(fragment)) {
+	for text := range strings.Lines(string(plaintext.Clean(fragment))) {
 		if l, ok := parseLine(text); ok {
 			out = append(out, l)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/plaintext"
 )
 
 // Strict returns what else is wrong with the units of a new bundle. A box would take it, and then switch
@@ -54,7 +55,7 @@ func (b Build) checkListed(f file) error {
 			return nil
 		}
 	}
-	if slices.ContainsFunc(b.files, func(other file) bool { return contract.UnitFile(other.starts()) == f.name }) {
+	if slices.ContainsFunc(b.files, func(other file) bool { return other.startsFile(f) }) {
 		return nil
 	}
 	if contract.UnitFile(f.name) != f.name {
@@ -138,8 +139,6 @@ var command = regexp.MustCompile(`^Exec(Condition|StartPre|Start|StartPost|Reloa
 
 // checkPrograms refuses a command that the service manager could not run.
 func (b Build) checkPrograms(f file) error {
-	user := f.last("Service", "User")
-	everybody := user != "" && user != "root" && user != "0" || truth(f.last("Service", "DynamicUser"))
 	for _, o := range section(f.opts, "Service") {
 		name := Program(o.Value)
 		if !command.MatchString(o.Name) || name == "" {
@@ -154,7 +153,7 @@ func (b Build) checkPrograms(f file) error {
 		case !inside && ours && !strings.HasPrefix(name, path.Dir(b.current())) && !strings.ContainsAny(name, "%$"):
 			return f.wrong(o.Name, o.Value, "%q is a program of the box, and not that of the bundle: write %s/bin/%s", name,
 				b.current(), path.Base(name))
-		case there && everybody && at.Mode&0o005 != 0o005:
+		case there && f.hasOwnUser() && at.Mode&0o005 != 0o005:
 			return f.wrong(o.Name, o.Value, "%q has mode %04o, but the service does not run as root: run 'chmod 755' on it", rel,
 				uint32(at.Mode))
 		case there && at.Mode&0o111 == 0:
@@ -212,6 +211,9 @@ var usual = []string{"bin", "etc", "lib", "libexec", "sbin", "share"}
 var forManager = regexp.MustCompile(`^(((usr/)?(etc|lib)/)?systemd/.*|(unit|services?)/[^/]*|[^/]*)` +
 	`\.(service|socket|timer|path|target|mount|slice)$|^((usr/)?(etc|lib)/)?(sysusers|tmpfiles)(\.d)?/`)
 
+// Misplaced reports whether a file of a bundle is for systemd, which would not read it there.
+func Misplaced(at string) bool { return contract.MayLink(at) && forManager.MatchString(at) }
+
 // checkPlaces refuses files that nobody reads. named are the folders that units name. Where there are none,
 // another component may read anything.
 func (b Build) checkPlaces(named []string) error {
@@ -222,7 +224,7 @@ func (b Build) checkPlaces(named []string) error {
 	}
 	for _, f := range b.Files {
 		top, _, below := strings.Cut(f.Path, "/")
-		if slices.Contains([]string{contract.UnitsFolder, contract.SysusersFolder, contract.TmpfilesFolder}, top+"/") {
+		if IsForManager(f.Path) {
 			continue
 		}
 		if found := forManager.FindString(f.Path); found != "" {
@@ -273,10 +275,21 @@ func checkFragment(at string, read func(path string) ([]byte, error)) error {
 		return err
 	}
 	n := 0
-	for line := range strings.Lines(string(data)) {
+	for line := range strings.Lines(string(plaintext.Clean(data))) {
 		n++
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' && !good(line) {
-			err := fmt.Errorf("%q must be like %s", line[:min(len(line), 80)], like)
+		line = strings.TrimSpace(line)
+		columns := line
+		if l, _ := parseLine(line); strings.HasPrefix(at, contract.TmpfilesFolder) { // its argument is free text
+			columns = strings.TrimSuffix(line, l.Argument)
+		}
+		switch comment := trailingComment(columns); {
+		case line == "" || line[0] == '#':
+		case comment != "":
+			err = fmt.Errorf("systemd takes %.80q for columns of this line: put a comment on a line of its own", comment)
+		case !good(line):
+			err = fmt.Errorf("%.80q must be like %s", line, like)
+		}
+		if err != nil {
 			return contract.In(at, &contract.Mistake{Line: n, Err: err})
 		}
 	}

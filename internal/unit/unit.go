@@ -3,12 +3,9 @@
 package unit
 
 import (
-	"bytes"
 	"path"
 	"slices"
 	"strings"
-
-	"github.com/coreos/go-systemd/v22/unit"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -17,11 +14,8 @@ import (
 // MaxFile is the most bytes that a unit file may have.
 const MaxFile = 1 << 20
 
-// Opts are the lines of a unit file.
-type Opts = []*unit.UnitOption
-
 // Options returns all values of one directive of a unit file, in order.
-func Options(opts []*unit.UnitOption, section, name string) []string {
+func Options(opts Opts, section, name string) []string {
 	var out []string
 	for _, o := range opts {
 		if o.Section == section && o.Name == name {
@@ -43,11 +37,6 @@ func Last(opts Opts, section, name string) string {
 // IsTrue reports whether a boolean directive is turned on.
 func IsTrue(opts Opts, section, name string) bool { return truth(Last(opts, section, name)) }
 
-// Parse reads a unit file.
-func Parse(data []byte) ([]*unit.UnitOption, error) {
-	return unit.DeserializeOptions(bytes.NewReader(data))
-}
-
 // Install returns the [Install] section of a unit file as one text. If it is the same
 // in two builds, enabling the unit makes the same links.
 func Install(data []byte) string {
@@ -63,14 +52,14 @@ func Install(data []byte) string {
 }
 
 // ReadsValues reports whether a unit file has the values of its component in EnvironmentFile=.
-func ReadsValues(c contract.Component, opts []*unit.UnitOption) bool {
+func ReadsValues(c contract.Component, opts Opts) bool {
 	return slices.ContainsFunc(Options(opts, "Service", "EnvironmentFile"), func(v string) bool {
 		return path.Clean(strings.TrimPrefix(v, "-")) == layout.Root("/").Path(layout.Environment, string(c))
 	})
 }
 
 // Secrets returns the secrets of its component that a service gets from LoadCredential=.
-func Secrets(c contract.Component, opts []*unit.UnitOption) []string {
+func Secrets(c contract.Component, opts Opts) []string {
 	var out []string
 	for _, v := range Options(opts, "Service", "LoadCredential") {
 		_, from, _ := strings.Cut(v, ":")
@@ -83,7 +72,7 @@ func Secrets(c contract.Component, opts []*unit.UnitOption) []string {
 }
 
 // Oneshot reports whether a service has Type=oneshot.
-func Oneshot(opts []*unit.UnitOption) bool { return Last(opts, "Service", "Type") == "oneshot" }
+func Oneshot(opts Opts) bool { return Last(opts, "Service", "Type") == "oneshot" }
 
 // Armed reports whether apply starts a unit when it enables it. It never starts a
 // service this way: apply runs inside one itself, and would wait for itself.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/reason"
@@ -36,7 +37,7 @@ func others(s Situation) []contract.Label {
 }
 
 // forGroup returns which member of its group the box waits for, and why.
-func forGroup(s Situation, receipts Receipts) reason.Reason {
+func forGroup(s Situation, receipts Receipts, now time.Time) reason.Reason {
 	earlier := true
 	for _, label := range order(s) {
 		if label == s.Label {
@@ -47,7 +48,7 @@ func forGroup(s Situation, receipts Receipts) reason.Reason {
 		if err != nil {
 			return unreadable(err)
 		}
-		if why := obstacle(s, receipt, earlier); why != "" {
+		if why := obstacle(s, receipt, earlier, now); why != "" {
 			return reason.Of(reason.Group, "it waits for %s, which %s", label, why)
 		}
 	}
@@ -55,11 +56,13 @@ func forGroup(s Situation, receipts Receipts) reason.Reason {
 }
 
 // obstacle says how another member is in the way; "" if it is not. earlier says that it comes first.
-func obstacle(s Situation, member contract.Receipt, earlier bool) string {
+func obstacle(s Situation, member contract.Receipt, earlier bool, now time.Time) string {
 	entry, listed := member.Promotes[s.Pointer.Target()]
 	switch {
 	case member.Group != s.Group.Name:
 		return "has not reported as a member"
+	case now.Sub(member.At.Time).Abs() > contract.SilentAfter:
+		return "is silent, or has another time of day"
 	case member.Rolling:
 		return "is rolling"
 	case lacks(s.Down, member.Down):

@@ -29,6 +29,8 @@ type Situation struct {
 	Closed       reason.Reason // the hold or the window that keeps it from rolling now
 	Window       time.Duration // how long its window is open each time; 0: always
 	Hurry        bool          // its owner waits for it: window and spread don't count
+	Asked        bool          // root has not answered. It may be at work, so the box keeps its claim
+	Deaf         error         // why a receipt that is missing says nothing
 
 	Group  contract.Group       // the zero value if it has none, or the promote restarts nothing
 	Down   []contract.Component // on this box
@@ -234,7 +236,7 @@ func (t *Turn) Begin(s Situation, receipts Receipts, now time.Time) reason.Reaso
 	}
 	t.changed = nil
 	t.watched = nil
-	t.refusal = t.begin(s, receipts)
+	t.refusal = t.begin(s, receipts, now)
 	switch t.refusal.Code {
 	case "":
 		t.last = backoff{}
@@ -242,18 +244,20 @@ func (t *Turn) Begin(s Situation, receipts Receipts, now time.Time) reason.Reaso
 	case reason.Group:
 		t.watched = others(s)
 	}
-	receipts.Release()
+	if !s.Asked {
+		receipts.Release()
+	}
 	// Two members that have claimed at the same moment must not do so again.
 	t.last.tried(now, nil, s.Poll+time.Duration(rank(s))*claimGap, maxGroupPause)
 	return t.refusal
 }
 
-func (t *Turn) begin(s Situation, receipts Receipts) reason.Reason {
-	grouped := s.Group.Name != "" && !s.FirstInstall
+func (t *Turn) begin(s Situation, receipts Receipts, now time.Time) reason.Reason {
+	grouped := s.Group.Name != "" && !s.FirstInstall && !s.Asked
 	// A box whose service is down has nothing to lose, and the promote may be the fix.
 	ordered := grouped && !s.Broken
 	if ordered {
-		if wait := forGroup(s, receipts); wait.Code != "" {
+		if wait := forGroup(s, receipts, now); wait.Code != "" {
 			return wait
 		}
 	}
@@ -264,11 +268,14 @@ func (t *Turn) begin(s Situation, receipts Receipts) reason.Reason {
 		}
 	}
 	if ordered {
-		if wait := forGroup(s, receipts); wait.Code != "" {
+		if wait := forGroup(s, receipts, now); wait.Code != "" {
 			return wait
 		}
 	}
 	rollout := s.Pointer.Rollout()
+	if s.Deaf != nil && len(rollout.Waves) > 0 {
+		return unreadable(s.Deaf)
+	}
 	for _, wave := range rollout.Waves {
 		if err := t.read(s, wave, Witnesses(wave), receipts); err != nil {
 			return unreadable(err)

@@ -52,7 +52,8 @@ func TestTurn(t *testing.T) {
 			reason.Wave},
 		"of another channel": {2, standings{0: passed}, func(s *Situation, _ *shelf) { s.Pointer.Channel = "beta" },
 			reason.Wave},
-		"the store is away": {1, nil, func(_ *Situation, store *shelf) { store.err = errors.New("away") }, reason.Store},
+		"the store is away":  {1, nil, func(_ *Situation, store *shelf) { store.err = errors.New("away") }, reason.Store},
+		"behind an old door": {0, nil, func(s *Situation, _ *shelf) { s.Deaf = errors.New("old") }, reason.Store},
 		"paused": {0, nil, func(s *Situation, _ *shelf) { s.Pointer.Payload.Rollout.Pause = &contract.Pause{On: true} },
 			reason.Paused},
 		"complete": {5, nil, func(s *Situation, _ *shelf) { s.Pointer.Payload.Rollout.Waves = nil }, ""},
@@ -182,6 +183,9 @@ func TestGroup(t *testing.T) {
 		"the last died before the promote": {func(_ *Situation, m members) {
 			set(m[last], func(e *contract.ReceiptEntry) { e.PromotedAt = contract.At(promotedAt.Add(-time.Hour)) })
 		}, false},
+		"the last died after it had seen the promote": {func(_ *Situation, m members) {
+			m[last].At = contract.At(promotedAt.Add(-time.Hour))
+		}, false},
 		"the first follows another channel": {func(_ *Situation, m members) { m[first].Promotes = nil }, true},
 		"another component is down on all": {func(s *Situation, m members) {
 			s.Down = []contract.Component{"db"}
@@ -230,6 +234,7 @@ func groupOfThree() (Situation, *shelf) {
 		store.put(label, s.Pointer, standing)
 		receipt := store.receipts[label]
 		receipt.Group = s.Group.Name
+		receipt.At = contract.At(promotedAt)
 		store.receipts[label] = receipt
 	}
 	return s, store

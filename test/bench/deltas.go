@@ -42,17 +42,15 @@ processor worked: if others use the machine, only that can be compared. MiB are 
 func deltas(ctx context.Context, b bench, t *table) error {
 	t.title = "Deltas between two builds of a program"
 	t.head = []string{"", "bytes", "make, s", "MiB", "rebuild, s", "MiB"}
-	get := exec.CommandContext(ctx, "test/run", "pairs")
-	get.Stderr = os.Stderr
-	pairs, err := get.Output()
+	pairs, err := fromTestRun(ctx, "pairs")
 	if err != nil {
-		return fmt.Errorf("test/run pairs: %w", err)
+		return err
 	}
 	bin, err := filepath.Abs(b.bin)
 	if err != nil {
 		return err
 	}
-	for i, line := range strings.Split(strings.TrimSpace(string(pairs)), "\n") {
+	for i, line := range strings.Split(pairs, "\n") {
 		pair := strings.Split(line, "\t")
 		if len(pair) != 3 {
 			return fmt.Errorf("test/run pairs: %q", line)

@@ -55,14 +55,11 @@ func look(ctx context.Context, how bench, t *table, boxes int) (err error) {
 	b := &bucket.Bucket{}
 	server := httptest.NewServer(b)
 	defer server.Close()
-	for name, value := range map[string]string{"XDG_CONFIG_HOME": dir, "AWS_ACCESS_KEY_ID": "any",
-		"AWS_SECRET_ACCESS_KEY": "any"} {
-		if err := os.Setenv(name, value); err != nil {
-			return err
-		}
+	if err := operateFrom(dir); err != nil {
+		return err
 	}
 	home := filepath.Join(dir, "sluice", profile.DefaultName)
-	if err := populate(ctx, b, home, "s3://fleet?region=us-east-1&endpoint="+server.URL, boxes); err != nil {
+	if _, err := populate(ctx, b, home, "s3://fleet?region=us-east-1&endpoint="+server.URL, boxes); err != nil {
 		return err
 	}
 	b.Late = far
@@ -131,30 +128,52 @@ func (c costs) String() string {
 
 func label(i int) contract.Label { return contract.Label(fmt.Sprintf("box-%05d", i)) }
 
+// operateFrom makes a folder the home of the operator's programs that are started from now on.
+func operateFrom(dir string) error {
+	return errors.Join(os.Setenv("XDG_CONFIG_HOME", dir), os.Setenv("AWS_ACCESS_KEY_ID", "any"),
+		os.Setenv("AWS_SECRET_ACCESS_KEY", "any"))
+}
+
+// A population is a deployment whose boxes are simulated.
+type population struct {
+	bucket   *bucket.Bucket
+	operator *repo.Snapshot
+	runs     map[contract.Component]contract.ComponentStatus // what its boxes said first
+}
+
+// report writes the heartbeat of a box.
+func (p *population) report(box contract.Label, runs map[contract.Component]contract.ComponentStatus) {
+	beat := contract.Heartbeat{Schema: contract.One, Deployment: p.operator.Trust.Document.Deployment, Label: box,
+		Platform: "linux-amd64", At: contract.At(time.Now()), Speaks: contract.Spoken, Components: runs}
+	for key, data := range signed.Report(p.operator.Home.Deployment.Enrolment, beat) {
+		p.bucket.Put(key, data, beat.At.Time)
+	}
+}
+
 // populate begins a deployment, of which all boxes are accepted and run what is promoted.
-func populate(ctx context.Context, b *bucket.Bucket, home, url string, boxes int) error {
+func populate(ctx context.Context, b *bucket.Bucket, home, url string, boxes int) (*population, error) {
 	s, err := store.Open(url)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	file := filepath.Join(filepath.Dir(home), "operator.key")
 	key, err := keyfile.New(file, "")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	recovery, _, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	h, err := verb.CreateDeployment(ctx, s, home, contract.Deployment{Schema: contract.One, Store: url,
 		Components: map[contract.Component]contract.Channel{"edge": "stable"}},
 		map[string]string{"store": url, "key": file}, key, recovery, time.Now())
 	if err != nil {
-		return err
+		return nil, err
 	}
 	o, err := repo.Open(ctx, h, s, key)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	now, runs := contract.At(time.Now()), map[contract.Component]contract.ComponentStatus{}
 	release := contract.Release{Version: "1.0", Artifacts: map[contract.Platform]contract.Artifact{}, Source: "file",
@@ -162,23 +181,20 @@ func populate(ctx context.Context, b *bucket.Bucket, home, url string, boxes int
 	for _, c := range []contract.Component{"edge", "sluice", "box"} {
 		shown, err := o.Head(ctx, contract.Target{Component: c, Channel: "stable"})
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if shown, err = o.Promote(ctx, shown, repo.Promotion{Release: release}); err != nil {
-			return err
+			return nil, err
 		}
 		runs[c] = contract.ComponentStatus{Channel: "stable", Running: "1.0", Target: "1.0",
 			Result: &contract.Result{Schema: contract.One, Tuple: shown.Tuple(), Outcome: outcome.Applied, At: now,
 				Config: contract.Sum(nil)}}
 	}
+	fleet := &population{bucket: b, operator: o, runs: runs}
 	accepted := map[contract.Label]contract.AcceptedBox{}
 	for i := range boxes {
-		beat := contract.Heartbeat{Schema: contract.One, Deployment: o.Trust.Document.Deployment, Label: label(i),
-			Platform: "linux-amd64", At: now, Speaks: contract.Spoken, Components: runs}
-		for key, data := range signed.Report(h.Deployment.Enrolment, beat) {
-			b.Put(key, data, now.Time)
-		}
-		accepted[beat.Label] = contract.AcceptedBox{BoxKeys: signed.Keys(beat.Label), Kind: "stable"}
+		fleet.report(label(i), runs)
+		accepted[label(i)] = contract.AcceptedBox{BoxKeys: signed.Keys(label(i)), Kind: "stable"}
 	}
-	return verb.Accept(ctx, o, accepted)
+	return fleet, verb.Accept(ctx, o, accepted)
 }

@@ -85,10 +85,12 @@ var parts = []part{
 	{"disks", disksMethod, disks},
 	{"restarts", restartsMethod, restarts},
 	{"deltas", deltasMethod, deltas},
+	{"images", imagesMethod, images},
 	{"noticed", noticedMethod, noticed},
 	{"waves", wavesMethod, rollouts},
 	{"door", doorMethod, door},
 	{"looks", looksMethod, looks},
+	{"console", consoleMethod, console},
 	{"idle", idleMethod, idle},
 	{"probes", probesMethod, probes},
 	{"boots", bootsMethod, boots},
@@ -138,6 +140,9 @@ func measure(ctx context.Context, b bench, names []string) (failed error) {
 		t := table{method: p.method}
 		if err := p.run(ctx, b, &t); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", p.name, err))
+			if len(t.rows) > 0 { // they show by how much it has missed a target, and don't go on the page
+				t.print(os.Stderr)
+			}
 			continue
 		}
 		var text bytes.Buffer

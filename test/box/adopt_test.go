@@ -52,7 +52,7 @@ func TestAdopt(t *testing.T) {
 		fmt.Fprintln(&s, "current", err != nil)
 		return s.String()
 	}
-	f.makeTraceable(t)
+	must[struct{}](t)(struct{}{}, f.makeTraceable(t.Context(), "edge"))
 	before := picture()
 	bad, good := f.edge(t, "1", "deaf", `"pass_within": "1s", "soak": "1s"`), f.edge(t, "2", "", Quick)
 

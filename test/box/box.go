@@ -54,6 +54,8 @@ type Options struct {
 	Distribution string
 	Image        *Image // of a box with the same System; nil for a fresh disk
 	Shared       string // a folder of this machine that the box has at the same path; "" for none
+	// BPF lets the box's systemd enforce IPAddressDeny=. Without it, that only warns.
+	BPF bool
 }
 
 // A Box is one throwaway box.
@@ -146,7 +148,10 @@ func (b *Box) Boot(ctx context.Context) error {
 	if b.Shared != "" {
 		b.cmd.Args = append(b.cmd.Args, "--bind="+b.Shared)
 	}
-	if b.Distribution != "" { // systemd 256 and later refuse the old control groups
+	if b.BPF {
+		b.cmd.Args = append(b.cmd.Args, "--system-call-filter=bpf")
+	}
+	if b.BPF || b.Distribution != "" { // systemd 256 and later refuse the old control groups, too
 		b.cmd.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1")
 	}
 	b.cmd.Stdout, b.cmd.Stderr = console, console

@@ -163,7 +163,7 @@ func TestConsoleGuide(t *testing.T) {
 	must[bool](t)(true, server.Copy(o.at("vendor.pub"), home+"vendor.pub"))
 	typed(t, server, blocks[6])
 	o.publish("hello", "3", release("3"))
-	p := newBrowser(t, &http.Transport{DialContext: w.dials(atLaptop, atConsole),
+	p := newFormClient(t, &http.Transport{DialContext: w.dials(atLaptop, atConsole),
 		TLSClientConfig: &tls.Config{RootCAs: o.authority.Pool}})
 	p.opens("https://" + atConsole + "/default/")
 	p.sends("token", token)

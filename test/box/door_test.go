@@ -60,11 +60,17 @@ func (o *office) write(name, text string, mode os.FileMode) {
 	must[struct{}](o.t)(struct{}{}, os.WriteFile(o.at(name), []byte(text), mode))
 }
 
+// command returns a program that is to run in the office.
+func (o *office) command(program string, args ...string) *exec.Cmd {
+	c := exec.CommandContext(o.t.Context(), program, args...)
+	c.Dir, c.Env = o.dir, append(os.Environ(), "XDG_CACHE_HOME="+o.at("cache"), "XDG_CONFIG_HOME="+o.at("config"))
+	return c
+}
+
 // run runs a program in the office.
 func (o *office) run(program string, args ...string) string {
 	o.t.Helper()
-	c := exec.CommandContext(o.t.Context(), program, args...)
-	c.Dir, c.Env = o.dir, append(os.Environ(), "XDG_CACHE_HOME="+o.at("cache"), "XDG_CONFIG_HOME="+o.at("config"))
+	c := o.command(program, args...)
 	var errs strings.Builder
 	c.Stderr = &errs
 	out, err := c.Output()

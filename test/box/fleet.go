@@ -3,6 +3,7 @@ package box
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -19,6 +20,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/status"
 )
 
 // Folders of a box that its operator works in.
@@ -103,6 +105,31 @@ func (f *Fleet) pointer(ctx context.Context, args ...string) (contract.Pointer, 
 // State is root's state of a component in the box.
 func (f *Fleet) State(component contract.Component) record.State {
 	return record.State{Root: layout.Root(f.Root), Name: component}
+}
+
+// Row is what the operator sees of a component.
+func (f *Fleet) Row(ctx context.Context, component string) (status.Row, error) {
+	var all struct {
+		Boxes []status.Row `json:"boxes"`
+	}
+	out, err := f.Sluice(ctx, "status", "-json", "-store", f.Store)
+	if err == nil {
+		err = json.Unmarshal([]byte(out), &all)
+	}
+	for _, r := range all.Boxes {
+		if r.Component == component {
+			return r, err
+		}
+	}
+	return status.Row{}, errors.Join(err, errors.New(out))
+}
+
+// Reported waits until the operator sees that the box runs a version. Only then does a promote get a delta from that.
+func (f *Fleet) Reported(ctx context.Context, component, version string) error {
+	return Until(ctx, "the box to report "+component+" "+version, RollTime, func() (bool, error) {
+		row, err := f.Row(ctx, component)
+		return row.Running == version, errors.Join(err, fmt.Errorf("%+v", row))
+	})
 }
 
 // RollTime is the most that a roll, or anything else, may take in a test. Only what

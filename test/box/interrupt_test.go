@@ -3,7 +3,6 @@ package box
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -87,50 +86,10 @@ func (f *Fleet) oneBuild(t *testing.T) string {
 	return version
 }
 
-// A drop-in lets the test put stepwise in front of apply's command line: apply then gets SIGSTOP each time that it has
-// written its journal. With -I 1, strace lets go of it when the box shuts down.
-var traceable = "[Service]\nExecStart=\nExecStart=/bin/sh -c '" + strings.ReplaceAll(run, "$", "$$") + "'\n" +
-	"ExecPaths=/bin /usr/bin\nSystemCallFilter=@debug\n"
-
-const (
-	dropIn   = "/etc/systemd/system/sluice-apply@edge.service.d/traceable.conf"
-	prefix   = "/srv/stepwise"
-	run      = `exec $(cat ` + prefix + ` || :) /opt/sluice/sluice/good/bin/apply -component edge`
-	renames  = "rename,renameat,renameat2"
-	stepwise = "strace -D -f -q -I 1 -o /dev/null -P /opt/sluice/edge/journal.json -e trace=" + renames + " -e inject=" +
-		renames + ":signal=STOP"
-)
-
-// held does what begins a roll of edge, and returns once apply has stopped in the phase. It stays there until it is
-// ended.
+// held is StopApply for edge.
 func (f *Fleet) held(t *testing.T, phase contract.Phase, begin func()) {
 	t.Helper()
-	f.makeTraceable(t)
-	must[struct{}](t)(struct{}{}, f.Write(prefix, stepwise, 0o644))
-	begin()
-	var continued fs.FileInfo // one SIGCONT for each journal: a second one would carry apply past the next
-	must[struct{}](t)(struct{}{}, Until(t.Context(), "phase "+string(phase), RollTime, func() (bool, error) {
-		written, err := os.Stat(f.State("edge").Path(layout.Journal))
-		if err != nil || os.SameFile(written, continued) {
-			return false, err
-		}
-		j, _, err := record.Load[contract.Journal](f.State("edge"), layout.Journal)
-		if err != nil || j.Phase == phase {
-			return err == nil, err
-		}
-		continued = written
-		_, err = f.Exec(t.Context(), "sh", "-c", "kill -CONT $(pidof apply)")
-		return false, errors.Join(err, fmt.Errorf("it is in phase %s", j.Phase))
-	}))
-	must[struct{}](t)(struct{}{}, os.Remove(filepath.Join(f.Root, prefix)))
-}
-
-func (f *Fleet) makeTraceable(t *testing.T) {
-	t.Helper()
-	if !exists(filepath.Join(f.Root, dropIn)) {
-		must[struct{}](t)(struct{}{}, f.Write(dropIn, traceable, 0o644))
-		must[string](t)(f.Exec(t.Context(), "systemctl", "daemon-reload"))
-	}
+	must[struct{}](t)(struct{}{}, f.StopApply(t.Context(), "edge", phase, begin))
 }
 
 // byHand promotes, and runs apply from a shell: it is no unit of the manager's, which does not notice
@@ -147,7 +106,7 @@ func (f *Fleet) byHand(t *testing.T, bundle string) contract.Pointer {
 		return s.Tuple.Equal(p.Tuple()), err
 	}))
 	// Below a shell of its own: nsenter stops when its child does, and would leave it a zombie.
-	apply := f.Command(ctx, "sh", "-c", "("+run+"); exit")
+	apply := f.Command(ctx, "sh", "-c", "("+applyCommand("edge")+"); exit")
 	must[struct{}](t)(struct{}{}, apply.Start())
 	go func() { _ = apply.Wait() }()
 	return p

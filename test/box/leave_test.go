@@ -158,7 +158,7 @@ func TestComeAndGoBehindADoor(t *testing.T) {
 		var enroll []string
 		b.Fleet, enroll = o.box(b.how)
 		must[string](t)(b.Exec(ctx, append(enroll, "-token-file", Operator+"/token")...))
-		b.makeTraceable(t)
+		must[struct{}](t)(struct{}{}, b.makeTraceable(t.Context(), "edge"))
 		b.before = b.tree(t)
 	}
 	// each does something with all boxes at once. A box must not wait for its turn to be watched.

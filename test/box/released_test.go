@@ -104,7 +104,7 @@ func TestReleasedBoxForwardAndBack(t *testing.T) {
 			f.changesPipeline(t, today)
 			operate("systemctl is-active sluice-probe; systemctl is-enabled sluice-probe; test -f /run/sluice-probe/diary.json")
 			bundle, _ := today.Payload.Current.For(contract.Here())
-			if row, err := f.row(ctx, layout.Pipeline); err != nil || len(bundle.Deltas) != 1 ||
+			if row, err := f.Row(ctx, layout.Pipeline); err != nil || len(bundle.Deltas) != 1 ||
 				row.Downloaded != bundle.Deltas[0].Size {
 				t.Errorf("the box has downloaded %d bytes, and the deltas are %+v: %v", row.Downloaded, bundle.Deltas, err)
 			}

@@ -88,7 +88,7 @@ func TestSecrets(t *testing.T) {
 	good, bad := "good-"+rand.Text(), "bad-"+rand.Text()
 	set(good)
 	must[struct{}](t)(struct{}{}, Until(ctx, "the box to say that it can't read it", RollTime, func() (bool, error) {
-		row, err := f.row(ctx, "vault")
+		row, err := f.Row(ctx, "vault")
 		return strings.Contains(string(row.Reason), "sluice set -again"), errors.Join(err, errors.New(string(row.Reason)))
 	}))
 	if out := operate("y\n", "script", "-qec", strings.Join([]string{Operator + "/sluice", "trust", "accept", "-store",

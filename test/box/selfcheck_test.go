@@ -36,7 +36,7 @@ func (f *Fleet) pipelineSays(t *testing.T, component string, texts ...string) {
 			if said := waits(); !says(said) {
 				return false, errors.New(string(said))
 			}
-			row, err := f.row(ctx, component)
+			row, err := f.Row(ctx, component)
 			return err == nil && says(row.Reason) && (len(texts) == 0 || row.NeedsPerson()),
 				errors.Join(err, fmt.Errorf("%+v", row))
 		}))

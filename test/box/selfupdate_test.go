@@ -219,6 +219,10 @@ func TestTrialIsPutBack(t *testing.T) {
 	if out, err := f.Sluice(ctx, "box", "-json"); !strings.Contains(out, `"trial": {`) {
 		t.Errorf("`sluice box` says nothing of the trial: %s, %v", out, err)
 	}
+	// Its timer may elapse in the moment in which it has something to do.
+	const urgent = "touch " + string(layout.Stuck) + "; ! systemctl start sluice-heal-urgent.service && rm " +
+		string(layout.Stuck)
+	must[string](t)(f.Exec(ctx, "sh", "-c", urgent))
 	f.ageTrial(t)
 	must[bool](t)(true, f.healTrial(t, "sluice-heal.service"))
 	r := must[contract.Result](t)(f.Ended(ctx, p, outcome.RolledBack))

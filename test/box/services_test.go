@@ -75,7 +75,7 @@ func (f *Fleet) shows(t *testing.T, component, state string, data ...string) rea
 	t.Helper()
 	var row status.Row
 	must[struct{}](t)(struct{}{}, Until(t.Context(), component+" to be "+state, RollTime, func() (_ bool, err error) {
-		row, err = f.row(t.Context(), component)
+		row, err = f.Row(t.Context(), component)
 		return string(row.State) == state && hasAll(row.Reason, data), errors.Join(err, fmt.Errorf("%+v", row))
 	}))
 	return row.Reason

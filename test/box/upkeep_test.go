@@ -2,7 +2,6 @@ package box
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -41,23 +40,6 @@ func web(version string) map[string]string {
 func (f *Fleet) life(ctx context.Context, unit string) string {
 	out, err := f.Exec(ctx, "systemctl", "show", "-P", "InvocationID", unit)
 	return strings.TrimSpace(out) + fmt.Sprint(err)
-}
-
-// row is what the operator sees of a component.
-func (f *Fleet) row(ctx context.Context, component string) (status.Row, error) {
-	var all struct {
-		Boxes []status.Row `json:"boxes"`
-	}
-	out, err := f.Sluice(ctx, "status", "-json", "-store", f.Store)
-	if err == nil {
-		err = json.Unmarshal([]byte(out), &all)
-	}
-	for _, r := range all.Boxes {
-		if r.Component == component {
-			return r, err
-		}
-	}
-	return status.Row{}, errors.Join(err, errors.New(out))
 }
 
 // Whatever becomes of what a build made: it is put back, or told to the operator, and nothing
@@ -229,7 +211,7 @@ func TestThingsVanishDuringRolls(t *testing.T) {
 		r := must[contract.Result](t)(f.Ended(ctx, p, outcome.Applied, outcome.Noted, outcome.RolledBack,
 			outcome.RollbackFailed))
 		must[struct{}](t)(struct{}{}, Until(ctx, "the box to be whole", RollTime, func() (bool, error) {
-			row, err := f.row(ctx, "web")
+			row, err := f.Row(ctx, "web")
 			// It is whole, and on one build, whether or not the release has suffered.
 			whole := row.State == status.Current || row.State == status.RolledBack || row.State == status.RollbackFailed
 			out, serr := f.Exec(ctx, "sh", "-c", `set -e; cd /opt/sluice/web; v=$(basename $(readlink good))

@@ -71,7 +71,7 @@ func TestValues(t *testing.T) {
 		return err == nil && !f.State("hello").Open(), err
 	}))
 	must[struct{}](t)(struct{}{}, Until(ctx, "nobody to speak of values", RollTime, func() (bool, error) {
-		row, err := f.row(ctx, "hello")
+		row, err := f.Row(ctx, "hello")
 		return row.Reason == "" && row.State == "current", err
 	}))
 	if now := f.life(ctx, "other"); now != other {

@@ -25,9 +25,9 @@ func TestReadyAndWaiting(t *testing.T) {
 	}
 	promote("1", outcome.Applied)
 
-	must[string](t)(f.Exec(ctx, "sluice", "hold"))
+	must[string](t)(f.Exec(ctx, "sluice", "hold", "-for", "7d"))
 	two := promote("2", outcome.Deferred, "-now")
-	f.shows(t, "web", "held", "held: ", " 2 ")
+	f.shows(t, "web", "held", "held: ", " 2 ", "postponed: ")
 	if out := must[string](t)(f.Exec(ctx, "runuser", "-u", "nobody", "--", "sluice", "box")); !strings.Contains(out,
 		"\nweb 2 ") || !strings.Contains(out, "  + service:web.service\n") {
 		t.Errorf("it does not say what would change:\n%s", out)
@@ -35,7 +35,7 @@ func TestReadyAndWaiting(t *testing.T) {
 	if f.running("web") != "1" {
 		t.Error("a held box has rolled")
 	}
-	must[string](t)(f.Exec(ctx, "sluice", "resume"))
+	must[string](t)(f.Exec(ctx, "sluice", "hold", "-for", "3s")) // and nobody resumes it
 	must[contract.Result](t)(f.Ended(ctx, two, outcome.Applied))
 
 	conf := filepath.Join(f.Root, string(layout.BoxConf))

@@ -90,6 +90,24 @@ var features = []feature{
 			w.expectContains(w.sluice("status", "-json"), `"expires_at"`)
 		},
 	},
+	{ // another enrolment key
+		command: unreleased,
+		use: func(w *world) {
+			if w.home != operatorHome { // a console changes no keys
+				return
+			}
+			draft := w.path(workFolder, "trust.json")
+			w.sluice("trust", "rekey", "-o", draft)
+			w.sluice("trust", "sign", draft, "-yes")
+			w.sluice("trust", "publish", draft, "-yes")
+		},
+		check: func(w *world, _ int) {
+			newest := fmt.Sprint(len(w.glob(storeFolder, contract.TrustPrefix, "*.json")), ".json")
+			if len(w.glob(boxFolder, "opt/sluice/*/trust", newest)) == 0 {
+				w.t.Fatalf("the box has not taken trust document %s", newest)
+			}
+		},
+	},
 	{ // a probe that is watched after the soak, and names its service
 		command: unreleased, box: unreleased, reader: unreleased,
 		pack: func(r *recipe) {
@@ -104,6 +122,28 @@ var features = []feature{
 			}](w, w.read(filepath.Join(w.place(layout.Good, notes), contract.ManifestName)))
 			w.expect("the version of the manifest", m.Schema, "1.2")
 			w.expect("the probes", m.Gate.Probes, []probe{{"restart", "notes.service"}})
+		},
+	},
+	{ // spellings that only the command reads: it rewrites them for boxes
+		command: unreleased,
+		pack: func(r *recipe) {
+			r.service = append(r.service, "ExecReload=/bin/true \\\r\n# why\r\n  -a\r")
+		},
+		use: func(w *world) { w.sluice("set", "SLUICE_WINDOW=daily 0:00-24:00", "SLUICE_MIN_SOAK=1 msec", "-yes") },
+		check: func(w *world, _ int) {
+			w.expectContains(w.read(filepath.Join(w.place(layout.Good, notes), "units/notes.service")), "/bin/true    -a\n")
+			w.expectContains(w.sluice("set"), "SLUICE_WINDOW=Mon..Sun 00:00 24h")
+		},
+	},
+	{ // an empty default, and the name of a screenshot
+		command: unreleased, box: unreleased, reader: unreleased,
+		pack: func(r *recipe) {
+			r.values["FLAGS"] = object{"default": ""}
+			r.files[screenshot] = "picture"
+		},
+		check: func(w *world, _ int) {
+			w.expectContains(w.read(w.place(layout.Environment, notes)), `FLAGS=""`)
+			w.expect("the screenshot", w.read(filepath.Join(w.place(layout.Good, notes), screenshot)), "picture")
 		},
 	},
 	{ // a policy for waves. One box makes no waves, and `fetch once` does not say that it could: hence -strand
@@ -143,6 +183,8 @@ func (w *world) expectContains(text, part string) {
 		w.t.Fatalf("there is no %q in:\n%s", part, text)
 	}
 }
+
+const screenshot = "share/Screenshot at 1.02.03\u202fPM.png"
 
 const dataFile = boxFolder + "/var/lib/notes/database"
 

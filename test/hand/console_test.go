@@ -30,7 +30,7 @@ type desk struct {
 	t    *testing.T // for as long as which it runs
 }
 
-func openDesk(w *world) *desk {
+func openDesk(w *world, flags ...string) *desk {
 	w.t.Helper()
 	address := suite.Address(w.t)
 	authority := suite.NewAuthority(w.t)
@@ -38,6 +38,7 @@ func openDesk(w *world) *desk {
 	d := &desk{w: w, t: w.t, url: "https://" + address, ca: filepath.Join(w.dir, "console-ca.crt"), args: []string{
 		"-listen", address, "-cert", cert, "-tls-key", key, "-folder", filepath.Join(w.dir, "uploads"),
 		"-max-upload", "1000000", "-health", ""}}
+	d.args = append(d.args, flags...)
 	w.must(os.WriteFile(d.ca, authority.PEM, 0o600))
 	d.start()
 	return d

@@ -198,7 +198,7 @@ func (w *world) trustIs(signers, pointers []string, edits ...[]string) {
 	draft := filepath.Join(w.dir, "trust.json")
 	_ = os.Remove(draft)
 	for _, e := range edits {
-		if e[0] != "remove" && !slices.Contains(e, "-only") {
+		if e[0] != "remove" && e[0] != "rekey" && !slices.Contains(e, "-only") {
 			e = append(e, "-family", "pointer,trust")
 		}
 		w.ok("sluice", append(append([]string{"trust"}, e...), "-store", w.store.String(), "-o", draft)...)

@@ -69,10 +69,12 @@ var uses = map[string][]string{
 	"trust add":       {"ALICE.pub -o OUT/trust.json"},
 	"trust remove":    {"OWN.pub -family trust -o OUT/trust.json"},
 	"trust threshold": {"2 -family trust -o OUT/trust.json"},
+	"trust rekey":     {"-o OUT/trust.json"},
 	"trust sign":      {"OUT/unsigned.json -key OWN.key -yes"},
 	"trust publish":   {"OUT/signed.json -key ALICE.key -yes"},
 	"forget":          {"box-1 -yes"},
 	"token":           {"box-1 -store STORE", "box-1 -store STORE -deny", "box-3 -store STORE -allow"},
+	"invite":          {""}, // a new one is random: see TestWhoGetsNoBoxAccepted
 	"enroll":          {"DEPLOYMENT -root OUT/box -label box-9"},
 }
 
@@ -106,7 +108,7 @@ var lies = map[string]func(l *liar){
 	"an old pointer of a lost key": func(l *liar) { l.put(pointerKey, l.once["former"]) },
 	"no pointer":                   func(l *liar) { l.remove(pointerKey, setupKey) },
 	"nothing at all": func(l *liar) {
-		for _, prefix := range []string{"control/", "status/", "bootstrap/"} {
+		for _, prefix := range []string{"control/", "status/", "bootstrap/", "history/"} {
 			keys, err := l.store.List(l.t.Context(), prefix)
 			l.must(err)
 			l.remove(keys...)
@@ -152,6 +154,12 @@ var lies = map[string]func(l *liar){
 	"an old heartbeat":          func(l *liar) { l.put(contract.StatusKey("box-1"), l.once[contract.StatusKey("box-1")]) },
 	"no list of accepted boxes": func(l *liar) { l.remove(contract.BoxesKey) },
 	"an old list of boxes":      func(l *liar) { l.put(contract.BoxesKey, l.once[contract.BoxesKey]) },
+	"a forged list of acts": func(l *liar) {
+		list := contract.Acts{Envelope: contract.One, Deployment: l.theirs.Deployment, PromotedAt: contract.At(l.from),
+			Payload: contract.ActsPayload{Schema: contract.One, Acts: []contract.Act{{At: contract.At(l.from), By: "ann",
+				Kind: contract.ActBoxForgotten}}}}
+		l.put(contract.ActsKey, trust.Sign(contract.ActsLadder, list.Encode(), l.former).Encode())
+	},
 	"a forged list of boxes": func(l *liar) {
 		e, err := contract.Spoken.DecodeEnvelopeUpTo(contract.MaxBoxes, l.raw(contract.BoxesKey))
 		l.must(err)
@@ -496,6 +504,14 @@ func (l *liar) use(verb, args string) (int, string) {
 	if strings.Contains(args, "-secret") {
 		return types(l.t, l.path("home"), "hidden", words...)
 	}
+	if verb == "trust rekey" { // with the key of an earlier run, since a new one is random
+		homes, err := filepath.Glob(l.path("home/sluice/*"))
+		l.must(err)
+		for _, home := range homes {
+			l.must(os.MkdirAll(filepath.Join(home, "enrolment"), 0o700))
+			l.must(os.WriteFile(filepath.Join(home, "enrolment/4"), signed.Key("enrolment").Seed(), 0o600))
+		}
+	}
 	if verb != "trust accept" {
 		return runAt(l.t, l.path("home"), "sluice", words...)
 	}
@@ -527,7 +543,7 @@ func (l *liar) said() map[string]bool {
 	l.t.Helper()
 	out := map[string]bool{}
 	l.must(l.learn(l.t.Context(), l.store))
-	for _, dir := range []string{"control", "status"} {
+	for _, dir := range []string{"control", "status", "history"} {
 		l.files(filepath.Join(l.objects, dir), func(_ string, data []byte) { maps.Copy(out, l.vouched(data, l.from)) })
 	}
 	for _, dir := range []string{"home", "out"} {
@@ -620,6 +636,12 @@ func TestWhoeverHoldsOnlyTheBucket(t *testing.T) {
 						anew.use(verb, args)
 						maps.Copy(may, anew.said())
 					}
+					if verb == "pause" { // it signs what it was asked to unless it knows that no box has yet to begin
+						unheard := f.liar(t)
+						unheard.remove(contract.StatusKey("box-1"))
+						unheard.use(verb, args)
+						maps.Copy(may, unheard.said())
+					}
 					for lie := range told {
 						if verb == "init" && i > 0 && lie == "nothing at all" {
 							continue // another deployment begins
@@ -660,7 +682,7 @@ func (s *siege) overS3() *field {
 	address := serveS3(s.t, dir)
 	to, err := store.Open(s3URL("prepared", address))
 	s.must(err)
-	for _, prefix := range []string{"control/", "status/", "bootstrap/"} {
+	for _, prefix := range []string{"control/", "status/", "bootstrap/", "history/"} {
 		keys, err := s.store.List(context.Background(), prefix)
 		s.must(err)
 		for _, key := range keys {

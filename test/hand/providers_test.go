@@ -17,31 +17,6 @@ import (
 	"sluice/test/released"
 )
 
-// The users of a provider. Each has the policy of docs/store.md, and no other right.
-const (
-	operatorUser = "an-operator"
-	boxUser      = "a-box"
-	doorUser     = "a-door"
-)
-
-// guidePolicies reads the policy of each user from the guide, where it stands below a heading of that name.
-func guidePolicies(t *testing.T) map[string]string {
-	guide, err := os.ReadFile("../../docs/store.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	policies := map[string]string{}
-	for _, section := range regexp.MustCompile(`(?s)\n#### ([^\n]+)\n.*?\n    (\{.*?\}\]\})\n`).
-		FindAllStringSubmatch(string(guide), -1) {
-		user := strings.ReplaceAll(strings.ToLower(section[1]), " ", "-")
-		policies[user] = strings.ReplaceAll(section[2], "LABEL", "box-1")
-	}
-	if len(policies) != 3 {
-		t.Fatalf("the guide has these policies: %v", policies)
-	}
-	return policies
-}
-
 // A hosted world has its store at a stand-in for a provider, in front of a real server that enforces the policies.
 type hosted struct {
 	*world
@@ -51,19 +26,19 @@ type hosted struct {
 }
 
 func host(t *testing.T, habits ...bucket.Habit) *hosted {
-	h := &hosted{world: &world{t: t, dir: t.TempDir()}, server: bucket.Serve(t, t.TempDir(), operatorUser, boxUser,
-		doorUser)}
+	h := &hosted{world: &world{t: t, dir: t.TempDir()}, server: bucket.Serve(t, t.TempDir(), bucket.AnOperator,
+		bucket.ABox, bucket.ADoor)}
 	h.root = layout.Root(h.path("box"))
 	h.server.Make(t, "bucket")
-	h.server.Allow(t, "bucket", guidePolicies(t))
+	h.server.Allow(t, "bucket", bucket.GuidePolicies(t, "box-1"))
 	h.url = bucket.URL("bucket/prefix", h.server.With(t, habits...))
 	metadata := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		t.Errorf("the instance's metadata was asked for %s", r.URL)
 	}))
 	t.Cleanup(metadata.Close)
 	h.metadata = metadata.URL
-	h.write("s3", fmt.Sprintf("[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n", boxUser,
-		bucket.Secret(boxUser)), 0o600)
+	h.write("s3", fmt.Sprintf("[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n", bucket.ABox,
+		bucket.Secret(bucket.ABox)), 0o600)
 	return h
 }
 
@@ -72,7 +47,7 @@ func (h *hosted) path(name string) string { return filepath.Join(h.dir, name) }
 // revoke takes some text out of a user's policy.
 func (h *hosted) revoke(user, actions string) {
 	h.t.Helper()
-	policies := guidePolicies(h.t)
+	policies := bucket.GuidePolicies(h.t, "box-1")
 	if !strings.Contains(policies[user], actions) {
 		h.t.Fatalf("the policy of %s lacks %s", user, actions)
 	}
@@ -84,7 +59,7 @@ func (h *hosted) revoke(user, actions string) {
 func (h *hosted) env(user string) []string {
 	env := []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + h.dir, "XDG_CONFIG_HOME=" + h.path(user),
 		"AWS_EC2_METADATA_SERVICE_ENDPOINT=" + h.metadata}
-	if user != boxUser {
+	if user != bucket.ABox {
 		env = append(env, "AWS_ACCESS_KEY_ID="+user, "AWS_SECRET_ACCESS_KEY="+bucket.Secret(user))
 	}
 	return env
@@ -113,8 +88,8 @@ func (h *hosted) initArgs() []string {
 // begin makes the deployment with this command.
 func (h *hosted) begin(sluice string) {
 	h.t.Helper()
-	h.as(operatorUser, sluice, h.initArgs()...)
-	h.as(operatorUser, "sluice", "update", "-file", h.pipelineBundle(), "-yes")
+	h.as(bucket.AnOperator, sluice, h.initArgs()...)
+	h.as(bucket.AnOperator, "sluice", "update", "-file", h.pipelineBundle(), "-yes")
 }
 
 func (h *hosted) enrollArgs(proof ...string) []string {
@@ -124,7 +99,7 @@ func (h *hosted) enrollArgs(proof ...string) []string {
 // walk enrols the box, and takes it through two promotes and a rollback.
 func (h *hosted) walk(proof ...string) {
 	h.t.Helper()
-	h.as(boxUser, "sluice", h.enrollArgs(proof...)...)
+	h.as(bucket.ABox, "sluice", h.enrollArgs(proof...)...)
 	for _, step := range []struct {
 		args []string
 		runs string
@@ -133,22 +108,22 @@ func (h *hosted) walk(proof ...string) {
 		{[]string{"update", "-file", h.bundle("2", script("2")), "-spread", "0s"}, "2"},
 		{[]string{"rollback", "edge"}, "1"},
 	} {
-		h.as(operatorUser, "sluice", append(step.args, "-yes")...)
-		h.as(boxUser, "fetch", "once", "-root", string(h.root))
+		h.as(bucket.AnOperator, "sluice", append(step.args, "-yes")...)
+		h.as(bucket.ABox, "fetch", "once", "-root", string(h.root))
 		for _, program := range []string{"verify", "stage", "apply"} {
-			h.as(boxUser, program, "-root", string(h.root), "-component", "edge")
+			h.as(bucket.ABox, program, "-root", string(h.root), "-component", "edge")
 		}
 		if h.running() != step.runs {
 			h.t.Fatalf("after %v, the box runs %q", step.args, h.running())
 		}
 	}
-	h.as(boxUser, "fetch", "once", "-root", string(h.root))
-	h.revoke(operatorUser, `, "s3:PutObject", "s3:DeleteObject"`) // the guide says that looking needs neither
-	if out := h.as(operatorUser, "sluice", "status", "-check"); !strings.Contains(out, "box-1") {
+	h.as(bucket.ABox, "fetch", "once", "-root", string(h.root))
+	h.revoke(bucket.AnOperator, `, "s3:PutObject", "s3:DeleteObject"`) // the guide says that looking needs neither
+	if out := h.as(bucket.AnOperator, "sluice", "status", "-check"); !strings.Contains(out, "box-1") {
 		h.t.Error(out)
 	}
-	h.server.Allow(h.t, "bucket", guidePolicies(h.t))
-	h.as(operatorUser, "sluice", "forget", "box-1", "-yes")
+	h.server.Allow(h.t, "bucket", bucket.GuidePolicies(h.t, "box-1"))
+	h.as(bucket.AnOperator, "sluice", "forget", "box-1", "-yes")
 }
 
 func TestProviders(t *testing.T) {
@@ -177,9 +152,9 @@ func TestProviders(t *testing.T) {
 		h.must(err)
 		door := openGate(h.world)
 		door.kill()
-		door.env = h.env(doorUser)
+		door.env = h.env(bucket.ADoor)
 		door.start()
-		h.as(operatorUser, "sluice", "init", "-box-store", "https://"+door.address, "-o", h.path("deployment.json"))
+		h.as(bucket.AnOperator, "sluice", "init", "-box-store", "https://"+door.address, "-o", h.path("deployment.json"))
 		identity := door.identity("box-1")
 		h.walk("-token-file", identity(store.TokenFile), "-ca", identity(store.CAFile))
 	})
@@ -195,7 +170,7 @@ func TestProvidersWithoutConditionalWrites(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			h := host(t, habit)
-			out, err := h.try(operatorUser, "sluice", h.initArgs()...)
+			out, err := h.try(bucket.AnOperator, "sluice", h.initArgs()...)
 			if err == nil {
 				t.Error(out)
 			}
@@ -217,7 +192,7 @@ func TestABoxIsDenied(t *testing.T) {
 	h.begin("sluice")
 	refused := func(what, where string, args ...string) {
 		t.Helper()
-		out, err := h.try(boxUser, "sluice", h.enrollArgs(args...)...)
+		out, err := h.try(bucket.ABox, "sluice", h.enrollArgs(args...)...)
 		if err == nil || !regexp.MustCompile(regexp.QuoteMeta(what)+".*"+regexp.QuoteMeta(where)).MatchString(out) {
 			t.Errorf("%v, want %s and %s: %s", err, what, where, out)
 		}
@@ -230,11 +205,11 @@ func TestABoxIsDenied(t *testing.T) {
 
 	// The box will not have the keys of the shell.
 	h.write("wrong", "[default]\naws_access_key_id = a\naws_secret_access_key = b\n", 0o600)
-	if out, err := h.try(operatorUser, "sluice", h.enrollArgs("-s3-credentials", h.path("wrong"))...); err == nil ||
+	if out, err := h.try(bucket.AnOperator, "sluice", h.enrollArgs("-s3-credentials", h.path("wrong"))...); err == nil ||
 		!strings.Contains(out, h.path("wrong")) {
 		t.Errorf("%v: %s", err, out)
 	}
 
-	h.revoke(boxUser, `"s3:ListBucket", `)
+	h.revoke(bucket.ABox, `"s3:ListBucket", `)
 	refused("s3:ListBucket", "arn:aws:s3:::bucket", "-s3-credentials", h.path("s3"))
 }

@@ -14,6 +14,7 @@ import (
 // is named by its part of the bench and the beginning of its first cell.
 var headlines = []struct{ name, part, sluice, peer string }{
 	{"delta", "deltas", "sluice delta", "bsdiff"},
+	{"image", "images", "Sluice", "changed layers"},
 	{"flushes", "rolls", "1,000 files", "1,000 files"},
 	{"slow disk", "rolls", "1,000 files", "1,000 files"},
 	{"lost requests", "restarts", "a roll", "systemctl"},

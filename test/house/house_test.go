@@ -184,6 +184,8 @@ func TestServersAreNarrow(t *testing.T) {
 	if err != nil || len(units) < 3 {
 		t.Fatal(units, err)
 	}
+	// This one is no server: it does what root does who types `sluice enroll`.
+	units = slices.DeleteFunc(units, func(u string) bool { return filepath.Base(u) == "sluice-enroll.service" })
 	for _, u := range units {
 		t.Run(filepath.Base(u), func(t *testing.T) {
 			text, err := os.ReadFile(u)

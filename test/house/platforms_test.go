@@ -62,8 +62,9 @@ func without(all, some []string) []string {
 func TestMacOSRunsTheCodeThatIsTested(t *testing.T) {
 	linux, macOS := sources(t, "linux-amd64", "./cmd/sluice"), sources(t, "darwin-arm64", "./cmd/sluice")
 	want := []string{
-		"cmd/sluice/box_other.go",           // says that a verb is for a box: see TestArchive
-		"internal/durable/durable_other.go", // one constant
+		"cmd/sluice/box_other.go",                    // says that a verb is for a box: see TestArchive
+		"internal/durable/durable_other.go",          // one constant
+		"internal/operator/confine/confine_other.go", // says that it can't
 	}
 	if got := without(macOS, linux); !slices.Equal(got, want) {
 		t.Errorf("only macOS has %q, want %q: use a call that both systems have, or keep it from the operator's side",

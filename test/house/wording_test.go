@@ -13,10 +13,11 @@ import (
 
 // readsWording are the files that may look into the text of an error or a reason, and why.
 var readsWording = map[string]string{
-	"internal/outcome/outcome.go":  "it takes its own code out of an error that is wrapped",
-	"internal/program/log.go":      "it prints each line of an error by itself",
-	"internal/contract/mistake.go": "the JSON library has no type for a missing comma",
-	"internal/systemd/offline.go":  "systemctl has no exit status for a unit that does not exist",
+	"internal/operator/draft/platforms.go": "it puts the user's folder in the place of a temporary one",
+	"internal/outcome/outcome.go":          "it takes its own code out of an error that is wrapped",
+	"internal/program/log.go":              "it prints each line of an error by itself",
+	"internal/contract/mistake.go":         "the JSON library has no type for a missing comma",
+	"internal/systemd/offline.go":          "systemctl has no exit status for a unit that does not exist",
 }
 
 // Code branches on codes and types. Then wording can be improved, and nothing else changes.

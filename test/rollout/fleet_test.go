@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -42,7 +43,7 @@ func behindDoor(label contract.Label) bool { return label == door1 || label == d
 const (
 	doorAddress   = storeHost + ":8443"
 	bucketAddress = storeHost + ":7070"
-	bucketName    = "fleet"
+	storePath     = "bucket/prefix" // as in the policies of the guide
 )
 
 // A fleet is the deployment, as one test sees it. Its operator works on this machine.
@@ -72,9 +73,8 @@ func newFleet(t *testing.T, components []contract.Component) fleet {
 		t.Skip("BIN does not name the folder of the programs: `make test` does")
 	}
 	f := fleet{T: t, bin: os.Getenv("BIN"), folder: t.TempDir(), machines: map[contract.Label]*machine{}}
-	server := bucket.Serve(t, t.TempDir())
-	server.Make(t, bucketName)
-	store := bucket.URL(bucketName, server.Address)
+	server := serve(t)
+	store := bucket.URL(storePath, server.Address)
 
 	pipelines, err := filepath.Glob(filepath.Join(f.bin, "sluice_*.tar.zst"))
 	if len(pipelines) != 1 {
@@ -86,7 +86,7 @@ func newFleet(t *testing.T, components []contract.Component) fleet {
 	}
 	f.sluice("init", "-store", store, "-box-store", "https://"+doorAddress, "-components", strings.Join(follows, ","),
 		"-o", "door.json")
-	f.sluice("init", "-box-store", bucket.URL(bucketName, bucketAddress), "-o", "bucket.json")
+	f.sluice("init", "-box-store", bucket.URL(storePath, bucketAddress), "-o", "bucket.json")
 	f.sluice("update", "-file", pipelines[0], "-spread", "0s", "-yes")
 	authority := suite.NewAuthority(t)
 	door := f.openDoor(store, authority)
@@ -103,13 +103,31 @@ func newFleet(t *testing.T, components []contract.Component) fleet {
 			m := f.boot(label, bucketAddress, server.Address)
 			f.check(m.Copy(filepath.Join(f.folder, "bucket.json"), "/srv/deployment.json"))
 			f.check(m.Write("/srv/s3", fmt.Sprintf("[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n",
-				bucket.Owner, bucket.Secret(bucket.Owner)), 0o600))
+				label, bucket.Secret(string(label))), 0o600))
 			scripts[label] = "-s3-credentials /srv/s3"
 		}
 	}
 	f.enroll(scripts)
 	f.accept()
 	return f
+}
+
+// serve starts the S3 server. The operator, the door and each box may do only what the guide allows them.
+func serve(t *testing.T) bucket.Server {
+	policies := bucket.GuidePolicies(t, "")
+	delete(policies, bucket.ABox)
+	for _, label := range []string{string(bucket1), string(bucket2)} {
+		policies[label] = bucket.GuidePolicies(t, label)[bucket.ABox]
+	}
+	server := bucket.Serve(t, t.TempDir(), slices.Collect(maps.Keys(policies))...)
+	server.Make(t, "bucket")
+	server.Allow(t, "bucket", policies)
+	return server
+}
+
+// credentials returns the environment of a user of the S3 server.
+func credentials(user string) []string {
+	return []string{"AWS_ACCESS_KEY_ID=" + user, "AWS_SECRET_ACCESS_KEY=" + bucket.Secret(user)}
 }
 
 func (f fleet) check(err error) {
@@ -125,6 +143,7 @@ func (f fleet) openDoor(store string, authority *suite.Authority) string {
 	cert, key := authority.Write(f.folder, "door", authority.Pair(storeHost))
 	door := f.command(filepath.Join(f.bin, "sluice-door"), "-store", store, "-listen", address, "-health", "",
 		"-cert", cert, "-tls-key", key)
+	door.Env = append(door.Env, credentials(bucket.ADoor)...) // the last value counts
 	var said bytes.Buffer
 	door.Stdout = &said
 	door.Stderr = &said
@@ -208,8 +227,8 @@ func (f fleet) accept() {
 func (f fleet) command(program string, args ...string) *exec.Cmd {
 	c := exec.CommandContext(f.Context(), program, args...)
 	c.Dir = f.folder
-	c.Env = []string{"HOME=" + f.folder, "PATH=" + os.Getenv("PATH"), "AWS_EC2_METADATA_DISABLED=true",
-		"AWS_ACCESS_KEY_ID=" + bucket.Owner, "AWS_SECRET_ACCESS_KEY=" + bucket.Secret(bucket.Owner)}
+	c.Env = append(credentials(bucket.AnOperator), "HOME="+f.folder, "PATH="+os.Getenv("PATH"),
+		"AWS_EC2_METADATA_DISABLED=true")
 	return c
 }
 

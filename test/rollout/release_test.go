@@ -55,7 +55,7 @@ const manifest = `{
   "units": {"enable": ["@NAME@.service"], "restart": [{"unit": "@NAME@.service"}]},
   "values": {"GREETING": {"default": "hello"}},
   "gate": {"pass_within": "5m", "soak": "200ms",
-    "probes": [{"http": "http://127.0.0.1:@PORT@/@PATH@", "watch": "@WATCH@"}@PROBES@]}
+    "probes": [{"http": "http://127.0.0.1:@PORT@/", "watch": "@WATCH@"}@PROBES@]}
 }
 `
 
@@ -64,7 +64,6 @@ func (s *scene) pack(version string, traits ...trait) []string {
 	s.Helper()
 	var names []string
 	watch := "off"
-	path := ""
 	settings := ""
 	probes := ""
 	for _, t := range traits {
@@ -72,8 +71,6 @@ func (s *scene) pack(version string, traits ...trait) []string {
 		switch t {
 		case watched:
 			watch = "report"
-			// If the release before had the same probe, a rollback might first give this one pass_within to recover.
-			path = "watched"
 		case loops:
 			settings = "Restart=always\nRestartSec=1"
 		case cutsOff:
@@ -85,8 +82,7 @@ func (s *scene) pack(version string, traits ...trait) []string {
 		}
 	}
 	fill := strings.NewReplacer("@NAME@", string(s.component), "@VERSION@", version, "@PORT@", fmt.Sprint(s.port),
-		"@TRAITS@", strings.Join(names, " "), "@SETTINGS@", settings, "@WATCH@", watch, "@PATH@", path,
-		"@PROBES@", probes).Replace
+		"@TRAITS@", strings.Join(names, " "), "@SETTINGS@", settings, "@WATCH@", watch, "@PROBES@", probes).Replace
 	tree := filepath.Join(s.folder, string(s.component)+"-"+version)
 	for name, text := range map[string]string{
 		"share/server.py":            serverProgram,

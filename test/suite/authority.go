@@ -25,12 +25,13 @@ type Authority struct {
 	key  *ecdsa.PrivateKey
 	PEM  []byte
 	Pool *x509.CertPool
+	Life time.Duration // of the certificates that it makes from now on
 }
 
 // NewAuthority makes one.
 func NewAuthority(t *testing.T) *Authority {
 	t.Helper()
-	a := &Authority{t: t}
+	a := &Authority{t: t, Life: 24 * time.Hour}
 	pair := a.make("the one who signs", nil, nil)
 	a.cert, a.key = pair.Leaf, pair.PrivateKey.(*ecdsa.PrivateKey)
 	a.PEM = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw})
@@ -57,7 +58,7 @@ func (a *Authority) make(address string, uris []string, parent *x509.Certificate
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	a.must(err)
 	c := &x509.Certificate{SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: address},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(a.Life),
 		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}}
 	if ip := net.ParseIP(address); ip != nil {

@@ -11,6 +11,7 @@ type document struct {
 }
 
 var documents = []document{
+	{"acts", "acts", ".payload.acts"},
 	{"ages", "records", ".schema .since"},
 	{"applied", "records", ".schema .manifest_sha256 .at"},
 	{"bakes", "records", ".schema .bakes"},
@@ -19,12 +20,18 @@ var documents = []document{
 	{"copies", "", ".schema .owners"},
 	{"deployment", "trust", ".store .trust"},
 	{"downloads", "records", ".schema .promotes !.label"},
+	{"draft", "", ".format .guesses"},
 	{"drift", "records", ".schema .set_damaged"},
 	{"enrolment", "enrolment", ".payload.heartbeat"},
 	{"envelope", "envelope", ".payloadType"},
 	{"excused", "records", ".schema .excused"},
 	{"heartbeat", "heartbeat", ".schema .speaks .components"},
 	{"hint", "hint", ".schema .noop"},
+	{"image-config", "", ".stop_signal"},
+	{"image-network", "", ".network !.digest"},
+	{"image-source", "", ".network .digest"},
+	{"invitation", "invitations", ".schema .trust_sha256"},
+	{"invitations", "invitations", ".payload.invitations"},
 	{"journal", "records", ".schema .was_active"},
 	{"manifest", "manifest", ".schema .version_command"},
 	{"pending", "records", ".schema .waited_ms"},
@@ -35,6 +42,7 @@ var documents = []document{
 	{"saved-setting", "", ".path .exists"},
 	{"seen", "records", ".schema .channels"},
 	{"self-check", "", ".at .faults"},
+	{"session", "", ".grants"},
 	{"staged", "records", ".schema .manifest_sha256 !.at !.excused !.file"},
 	{"tokens", "records", ".schema .tokens"},
 	{"trial", "records", ".schema .prior"},
@@ -54,6 +62,8 @@ var outputs = map[string]string{
 	"init -restore -json": ".schema .missing_bundles",
 	"init -json":          ".schema .can_enroll",
 	"init -plan":          ".schema .box_store",
+	"invite -json":        ".schema .invitations[]",
+	"invite LABEL -json":  ".schema .invitation .uses",
 	"join -json":          ".schema .trusted",
 	"join -json, console": ".schema .console",
 	"keygen -json":        ".schema .public_file",
@@ -78,19 +88,38 @@ var outputs = map[string]string{
 	"why -json":           ".row .code", // an array of these
 	"console order":       ".args .terminal",
 	"console answer":      ".id .status",
-	"console event":       ".kind .answer .page",
+	"console event":       ".kind .answer .card",
+	"console reply":       ".secret .yes",
+	"API box":             ".label .story .causes",
+	"API boxes":           ".boxes .found",
+	"API change":          ".id .phase .plan",
+	"API channels":        ".channels[].promotable_to !.headline",
+	"API history":         ".events .pages",
+	"API invitations":     ".invitations[].used !.schema",
+	"API kinds":           ".kinds[].own_lines",
+	"API logs":            ".text .why",
+	"API overview":        ".headline .troubles",
+	"API people":          ".people[].until",
+	"API error":           ".error.code !.id",
+	"API request":         ".action .with_data .uploads",
 	"console answer me":   ".label .role !.schema",
 }
 
 // inputs are JSON that other people's programs write, and Sluice only reads. They promise nothing.
 var inputs = map[string]string{
-	"journalctl -o json": ".MESSAGE ._PID",
+	"an image's configuration":    ".rootfs.diff_ids",
+	"an image's manifest":         ".manifests .layers",
+	"an OpenID provider's claims": ".azp .email",
+	"an OpenID provider's scopes": ".scopes_supported",
+	"the logs of why -json":       ".logs !.row",
+	"journalctl -o json":          ".MESSAGE ._PID",
+	"manifest.json of a folder":   ".component .version_command !.schema",
 }
 
 // vocabularies are sets of words that programs branch on. Of entries with a |, the first counts that a tree has: sets
 // that a release keeps apart may be one set today.
 var vocabularies = map[string]string{
-	"action":     "promote rollback !update",
+	"action":     "promote rollback !update !encrypt",
 	"code":       "current spread stuck gate",
 	"event":      "failed expires well",
 	"node-state": "up drifted",

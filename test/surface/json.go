@@ -124,6 +124,9 @@ func (f *shapeFinder) findMapLiteral(p *packages.Package, literal *ast.Composite
 	if !isMap || len(literal.Elts) == 0 || types.Unalias(m.Elem()).String() != "any" {
 		return
 	}
+	if strings.HasSuffix(p.TypesInfo.TypeOf(literal).String(), "template.FuncMap") {
+		return
+	}
 	found := shape{}
 	for _, element := range literal.Elts {
 		pair := element.(*ast.KeyValueExpr)

@@ -152,7 +152,7 @@ func TestChangedJSONIsNoticed(t *testing.T) {
 		[]string{`json:"urgent,omitzero"`, `json:"urgent"`},
 		added("spread", "Required string `json:\"required\"`"),
 		added("waited_ms", "Unversioned string `json:\"unversioned,omitzero\"`"),
-		added("was_active", "OldMinor string `json:\"old_minor,omitzero\" since:\"1.1\"`"),
+		added("worker", "OldMinor string `json:\"old_minor,omitzero\" since:\"1.1\"`"),
 		added("uptime_s", "NewMinor struct{ Inner int } `json:\"new_minor,omitzero\" since:\"1.99\"`"),
 	)...)
 	release := readListings(t, released.SecondFormat)

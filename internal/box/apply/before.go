@@ -94,7 +94,8 @@ func (r *roll) examine(ctx context.Context) error {
 	masked := slices.ContainsFunc(r.good.Manifest.Units.Restart, func(s contract.Restart) bool {
 		return node.Masked(r.State.Root.Join(node.Target(contract.UnitsFolder + contract.UnitFile(s.Unit))))
 	})
-	return r.examineProbes(ctx, off < len(down), off > 0 || masked)
+	// One that loops may be up just now, and must not get the time of a whole gate to prove that it is not to blame.
+	return r.examineProbes(ctx, off < len(down) || len(r.revived()) > 0, off > 0 || masked)
 }
 
 // turnedOff are the units of both builds that the owner of the box has masked, or

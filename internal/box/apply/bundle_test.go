@@ -138,7 +138,7 @@ func TestBoxesTakeWhatBundleTakes(t *testing.T) {
 		b.must(os.Setenv("PATH", "/bin/without/systemd-analyze"))
 		m, err := bundle.Read(dir)
 		if err == nil {
-			_, err = bundle.Check(t.Context(), dir, m)
+			_, err = bundle.Check(t.Context(), &systemd.Offline{}, dir, m)
 		}
 		b.must(os.Setenv("PATH", path))
 		if err != nil {

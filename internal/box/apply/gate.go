@@ -339,17 +339,17 @@ func (j *judge) logged(ctx context.Context, u systemd.Unit, format string, args 
 	case lines == "":
 		return fmt.Errorf("%w; it logged nothing", found)
 	}
-	return logged{found, fmt.Sprintf("last lines of %s: %s", u.Name, last(lines, j.Box.LogLines))}
+	return logged{found, reason.Logged(u.Name, last(lines, j.Box.LogLines))}
 }
 
-// last returns the last n lines of a text as one.
-func last(text string, n int) string {
+// last returns the last n lines of a text.
+func last(text string, n int) []string {
 	lines := strings.Split(text, "\n")
 	lines = lines[max(0, len(lines)-n):]
 	for i := range lines {
 		lines[i] = strings.TrimSpace(lines[i])
 	}
-	return strings.Join(lines, " / ")
+	return lines
 }
 
 // hear takes note of the lines that come with the reason why a build was left.

@@ -74,6 +74,11 @@ const healWait = 10 * time.Second
 // itself, and has Repair look. It restarts no service of a component. It waits for a lock no
 // longer than a look of Repair's takes: whoever holds it longer is at work.
 func (a *Applier) Heal(ctx context.Context, urgent bool) error {
+	if !urgent && a.State.Name == layout.Pipeline {
+		// If a broken pipeline has failed it, its conditions skip it from then on, and a skipped unit stays failed. With a
+		// cause that lasts it fails again.
+		_ = a.Manager.ResetFailed(ctx, healService) // says nothing if it is not loaded
+	}
 	revisited := a.revisit(!urgent)
 	wait := healWait
 	if urgent {

@@ -74,7 +74,7 @@ func (a *Applier) look(ctx context.Context, force bool) (worked bool, _ error) {
 	if err != nil || !ok {
 		return false, err
 	}
-	if force && config.Held(a.State.Root, a.State.Name) {
+	if force && config.Held(a.State.Root, a.State.Name, a.Now()) {
 		return false, outcome.Defer(reason.Held, "%s is not repaired: run 'sluice resume' first", a.State.Name)
 	}
 	if a.State.Open() {
@@ -112,7 +112,7 @@ func (a *Applier) keep(ctx context.Context, applied contract.Applied, force bool
 	}
 	was, repaired := a.State.Kept(applied), false
 	k := graph.Keeping{Now: contract.At(a.Now()), Pause: decide.Backoff, Force: force}
-	if !config.Held(a.State.Root, a.State.Name) {
+	if !config.Held(a.State.Root, a.State.Name, a.Now()) {
 		k.Up = func(ctx context.Context, nodes []graph.Node) error {
 			if damage != nil && nodes[0].Runs {
 				return fmt.Errorf("%w: its set is damaged", graph.ErrNotNow)

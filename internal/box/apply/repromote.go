@@ -36,7 +36,7 @@ func (a *Applier) endRepromote(ctx context.Context, lock *durable.Lock) error {
 	if a.State.Name == layout.Box { // it is urgent now, and so are the values that it has for others
 		a.wakeOthers()
 	}
-	if a.State.Name == layout.Box || config.Held(a.State.Root, a.State.Name) {
+	if a.State.Name == layout.Box || config.Held(a.State.Root, a.State.Name, a.Now()) {
 		return a.finish(b, outcome.Noted, "", "", time.Now(), -1)
 	}
 	r := &roll{Applier: a, started: time.Now(), onlyRestarts: true}

@@ -283,6 +283,31 @@ func TestHungGoodBuild(t *testing.T) {
 	}
 }
 
+// A service that loops is no excuse, also if it is up just now. So the way out does not begin by restarting it.
+func TestLoopingGoodBuild(t *testing.T) {
+	b, s := newBox(t), newServer(t)
+	probe := contract.Probe{HTTP: "http://" + s.address + "/ready"}
+	b.stageQueue("1", probe)
+	b.must(b.apply())
+	s.becomes(refuses)
+	b.tells("service:queue.service", contract.NodeLooping)
+	two := b.stageQueue("2", probe)
+	var startedWith []string
+	b.manager.OnStart = func(unit string, _ *systemd.Unit) string {
+		if unit == "queue.service" {
+			if startedWith = append(startedWith, b.target()); b.target() == "2" {
+				s.becomes(http.StatusOK)
+			}
+		}
+		return systemd.JobDone
+	}
+	b.must(b.apply())
+	b.ended(two, outcome.Applied, "")
+	if !slices.Equal(startedWith, []string{"2"}) {
+		t.Errorf("it was started with %v", startedWith)
+	}
+}
+
 // The kernel accepts connections for a process that hangs, so only the prober knows of it.
 func TestServiceThatIsToldToHang(t *testing.T) {
 	for _, state := range []contract.NodeState{contract.NodeDown, contract.NodeLooping} {

@@ -151,7 +151,7 @@ func (a *Applier) tryOn(ctx context.Context) (putBack bool, _ error) {
 			a.report(err)
 		}
 	}
-	if config.Held(a.State.Root, a.State.Name) { // nothing is put back: the trial goes on after that
+	if config.Held(a.State.Root, a.State.Name, a.Now()) { // nothing is put back: the trial goes on after that
 		return false, nil
 	}
 	if a.Auto {

@@ -48,7 +48,7 @@ func (b *testbox) stageValued(version string, value contract.Value) contract.Tup
 	})
 }
 
-var port = contract.Value{Default: "8080", Pattern: "[0-9]{1,5}"}
+var port = contract.Value{Default: new("8080"), Pattern: "[0-9]{1,5}"}
 
 // defaultValues is the digest of what port comes to if nothing is promoted.
 var defaultValues = string(contract.Sum([]byte("PORT=\"8080\"\n")))

@@ -10,7 +10,6 @@ import (
 	"path"
 	"strings"
 
-	"github.com/go-json-experiment/json"
 	"golang.org/x/sys/unix"
 
 	"sluice/internal/box/intake"
@@ -24,7 +23,7 @@ import (
 type Index struct {
 	Schema contract.Step `json:"schema"`
 	// Owners has the component that copied each folder last. Component sluice has no data: it stands for "unknown".
-	Owners map[string]contract.Component `json:"owners"`
+	Owners map[string]contract.Component `json:"owners" max:"maxFleet"`
 	// Searched says that Search has run on this box.
 	Searched bool `json:"searched"`
 }
@@ -48,7 +47,7 @@ func ReadIndex(root layout.Root) (Index, error) {
 	}
 	var index Index
 	if err == nil {
-		err = json.Unmarshal(data, &index)
+		err = contract.DecodeLenient(data, &index)
 	}
 	if err == nil && index.Owners == nil {
 		err = errors.New(`it has no "owners"`)

@@ -30,6 +30,8 @@ type BoxView struct {
 	Components map[contract.Component]ComponentView `json:"components"`
 	Todo       []string                             `json:"todo"`          // what its owner should run
 	Data       []backup.Kept                        `json:"data,omitzero"` // copies whose component nobody knows
+
+	Fingerprint string `json:"fingerprint,omitzero"` // of the box's keys, which only root can read
 }
 
 // A ComponentView is one component of a BoxView.
@@ -48,6 +50,14 @@ type ComponentView struct {
 	Gone    bool                   `json:"gone,omitzero"`   // this box does not want it any more
 	Needed  contract.Component     `json:"needed,omitzero"` // by this one, so that it stays
 	Data    []backup.Kept          `json:"data,omitzero"`   // copies of what its services own; only root sees them
+
+	HeldUntil contract.Time `json:"held_until,omitzero"` // if the hold ends by itself
+}
+
+func (c *ComponentView) readHold(s record.State) {
+	hold, held := config.HoldOn(s.Root, s.Name, time.Now())
+	c.Held = held
+	c.HeldUntil = contract.At(hold.Until)
 }
 
 // Enrolled returns the components of this box, or an error if the machine is none.
@@ -59,7 +69,7 @@ func Enrolled(root layout.Root) ([]contract.Component, error) {
 	return names, err
 }
 
-// View reads what this box runs, from world-readable files only.
+// View reads what this box runs. It needs world-readable files only.
 func View(root layout.Root) (BoxView, error) {
 	v := BoxView{Schema: contract.One, Components: map[contract.Component]ComponentView{}, Todo: []string{}}
 	names, err := Enrolled(root)
@@ -67,6 +77,7 @@ func View(root layout.Root) (BoxView, error) {
 		return v, err
 	}
 	v.store(root)
+	v.Fingerprint = fingerprint(root)
 	for _, name := range names {
 		v.Components[name] = v.component(record.State{Root: root, Name: name})
 	}
@@ -100,12 +111,21 @@ func View(root layout.Root) (BoxView, error) {
 	return v, err
 }
 
+// fingerprint returns that of the box's keys; "" if they can't be read.
+func fingerprint(root layout.Root) string {
+	own, err := (&Enroller{Root: root}).pair("", false)
+	if err != nil || own.public().Equal(contract.BoxKeys{}) {
+		return ""
+	}
+	return own.public().Fingerprint()
+}
+
 // gone is a component that this box does not want any more: it is removed, or is to be.
 func (v *BoxView) gone(s record.State) ComponentView {
 	c := ComponentView{Gone: true, Drift: []contract.DriftRef{}, Changes: []string{}, Running: link(s, layout.Current),
 		Good: link(s, layout.Good), Result: record.Optional[contract.Result](s, layout.Result), Journal: v.roll(s)}
 	if !s.Removed() {
-		c.Held = config.Held(s.Root, s.Name)
+		c.readHold(s)
 		c.Needed, _ = s.NeededBy()
 	}
 	return c
@@ -157,8 +177,9 @@ func todoFor(c contract.Component, r contract.DriftRef) string {
 }
 
 func (v *BoxView) component(s record.State) ComponentView {
-	c := ComponentView{Held: config.Held(s.Root, s.Name), Trial: record.Optional[contract.Trial](s, layout.Trial),
-		Drift: []contract.DriftRef{}, Changes: []string{}}
+	c := ComponentView{Trial: record.Optional[contract.Trial](s, layout.Trial), Drift: []contract.DriftRef{},
+		Changes: []string{}}
+	c.readHold(s)
 	if d := s.DriftWithProbes(); d != nil {
 		c.Drift = d.Refs
 		for _, r := range d.Refs {

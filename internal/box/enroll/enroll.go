@@ -27,10 +27,11 @@ import (
 	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
+	"sluice/internal/invitation"
 	"sluice/internal/layout"
 	"sluice/internal/outcome"
+	"sluice/internal/plaintext"
 	"sluice/internal/program"
-	"sluice/internal/reason"
 	"sluice/internal/store"
 	"sluice/internal/systemd"
 	"sluice/internal/trust"
@@ -42,8 +43,9 @@ type Enroller struct {
 	Disk       *durable.Disk
 	Manager    systemd.Manager
 	Deployment contract.Deployment
-	Label      string // overrules the deployment's; the host's name if both are empty
-	Channel    string // of component box; overrules the deployment's
+	Ticket     *invitation.Ticket // nil, or an invitation that takes the place of Deployment
+	Label      string             // overrules the deployment's; the host's name if both are empty
+	Channel    string             // of component box; overrules the deployment's
 	// what it proves itself to the store with: the name in identity/ → the file that is copied there
 	Prove  map[string]string
 	Log    *slog.Logger
@@ -60,10 +62,15 @@ func (e *Enroller) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := e.mayEnter(); err != nil {
+	if e.Ticket != nil {
+		err = e.redeem(ctx)
+	} else if err := e.mayEnter(); err != nil {
 		return err
 	}
-	if err := e.RunWith(ctx, Hooks{}); err != nil {
+	if err == nil {
+		err = e.RunWith(ctx, Hooks{})
+	}
+	if err != nil {
 		return errors.Join(err, e.undo(context.WithoutCancel(ctx), before))
 	}
 	for _, fault := range unitFaults(ctx, e.Root, e.Manager) {
@@ -208,9 +215,13 @@ func (e *Enroller) mayEnter() error {
 	if err != nil {
 		return err
 	}
+	return e.checkDeployment(func(id contract.DeploymentID) bool { return id == first.Document.Deployment })
+}
+
+func (e *Enroller) checkDeployment(isSame func(contract.DeploymentID) bool) error {
 	for _, name := range []contract.Component{layout.Box, layout.Pipeline} {
 		set, err := record.State{Root: e.Root, Name: name}.Trust()
-		if err == nil && set.Document.Deployment != first.Document.Deployment {
+		if err == nil && !isSame(set.Document.Deployment) {
 			return outcome.Config("this machine is a box of another deployment, %s, and can be in one only. To change, run "+
 				"'sluice leave' first. Nothing was changed", set.Document.Deployment)
 		}
@@ -260,6 +271,7 @@ func (e *Enroller) prove() error {
 		if err != nil {
 			return outcome.Config("%w", err)
 		}
+		data = plaintext.Clean(data) // an earlier release, to which the box may go back, does not do that
 		if err := e.Disk.WriteFile(filepath.Join(e.Root.Path(layout.Identity, ""), name), data, 0o600); err != nil {
 			return err
 		}
@@ -300,18 +312,12 @@ func (e *Enroller) conf(box config.Box) error {
 	if err != nil {
 		return err
 	}
-	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	for _, l := range []struct{ key, had, is string }{{"STORE", had.Store, box.Store}, {"LABEL", had.Label, box.Label},
 		{"FLEET", had.Fleet, box.Fleet}, {"CHANNEL", had.Channel, box.Channel}} {
 		if l.had == l.is {
 			continue
 		}
-		lines = slices.DeleteFunc(lines, func(line string) bool {
-			return strings.HasPrefix(strings.TrimSpace(line), "SLUICE_"+l.key+"=")
-		})
-		if l.is != "" {
-			lines = append(lines, "SLUICE_"+l.key+"="+l.is)
-		}
+		text = config.Replace(text, "SLUICE_"+l.key, l.is)
 		if l.had != "" {
 			e.Log.Info("changed in box.conf", "key", "SLUICE_"+l.key, "from", l.had, "to", l.is)
 		}
@@ -320,7 +326,7 @@ func (e *Enroller) conf(box config.Box) error {
 		e.Log.Info("this box has a new name, and new keys. The operator accepts it with 'sluice trust accept', and removes " +
 			"the old one with 'sluice forget'")
 	}
-	return e.Disk.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o644)
+	return e.Disk.WriteFile(path, text, 0o644)
 }
 
 // How often a door is knocked at that does not know the box: one that has just been
@@ -503,13 +509,7 @@ func (e *Enroller) trust(ctx context.Context, s store.Store, state record.State)
 		floor = max(floor, n)
 	}
 	documents := map[int][]byte{e.first.Number: e.Deployment.Trust.Encode()}
-	set, err := e.first.Walk(func(n int) ([]byte, error) {
-		data, err := store.TrustDocument(ctx, s, n)
-		if err != nil && !store.IsNotExist(err) {
-			err = outcome.Defer(reason.Store, "%w", err)
-		}
-		return data, err
-	}, func(next trust.Set, data []byte) error {
+	set, err := e.walkTrust(ctx, s, func(next trust.Set, data []byte) error {
 		documents[next.Number] = data
 		return nil
 	})

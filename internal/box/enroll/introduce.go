@@ -44,7 +44,13 @@ func (e *Enroller) introduce(ctx context.Context, s store.Store, label contract.
 		e.tell(label, own.public())
 		return nil
 	}
+	if theirs == nil && e.Ticket != nil {
+		return outcome.Config("the operator has forgotten box %s. Run 'sluice leave', and ask for a new invitation", label)
+	}
 	if theirs == nil {
+		if err := e.checkEnrolmentKey(ctx, s); err != nil {
+			return err
+		}
 		if keeps, err := e.keeps(ctx, s, label, own.public()); err != nil {
 			return err
 		} else if keeps {
@@ -63,7 +69,9 @@ func (e *Enroller) introduce(ctx context.Context, s store.Store, label contract.
 	} else if err := e.publish(ctx, s, label, next.public()); err != nil {
 		return err
 	}
-	e.newcomer = &newcomer{s, label} // only now: until here the name may be another box's
+	if e.Ticket == nil { // else the invitation is used, and the next try needs the keys in the store
+		e.newcomer = &newcomer{s, label} // only now: until here the name may be another box's
+	}
 	for _, path := range e.keyFiles() {
 		if err := e.Disk.Rename(path+nextKey, path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -85,7 +93,7 @@ func (e *Enroller) keeps(ctx context.Context, s store.Store, label contract.Labe
 	if err != nil {
 		return false, err
 	}
-	set, err := e.first.Walk(func(n int) ([]byte, error) { return store.TrustDocument(ctx, s, n) }, nil)
+	set, err := e.walkTrust(ctx, s, nil)
 	if err != nil {
 		return false, err
 	}
@@ -105,11 +113,9 @@ func errTaken(label contract.Label) error {
 // publish tells the store the keys of this box.
 func (e *Enroller) publish(ctx context.Context, s store.Store, label contract.Label, keys contract.BoxKeys) error {
 	e.tell(label, keys)
-	said := contract.Enrolment{Envelope: contract.One, Deployment: e.first.Document.Deployment,
-		PromotedAt: contract.At(time.Now()), Payload: contract.EnrolmentPayload{Schema: contract.One, Label: label,
-			BoxKeys: keys}}
-	envelope := trust.Sign(contract.EnrolmentLadder, said.Encode(), ed25519.NewKeyFromSeed(e.Deployment.Enrolment))
-	_, err := store.PutBytes(ctx, s, contract.EnrolmentKey(label), envelope.Encode(), store.Condition{})
+	signed := trust.SignEnrolment(e.Deployment.Enrolment, e.first.Document.Deployment, label, keys,
+		contract.At(time.Now()))
+	_, err := store.PutBytes(ctx, s, contract.EnrolmentKey(label), signed, store.Condition{})
 	if err != nil && !errors.Is(err, store.ErrConflict) { // a door writes them once
 		return fmt.Errorf("publishing this box's keys to the store: %w", err)
 	}

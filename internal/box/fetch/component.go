@@ -425,6 +425,8 @@ func (c *component) surroundings() string {
 		}
 	}
 	s += string(c.state.Full())
+	// No file changes when a hold ends by itself.
+	s += fmt.Sprint(config.Held(c.state.Root, c.state.Name, time.Now()))
 	for _, fault := range c.state.ProbeFaults() { // the prober's report changes in each round, and not when it dies
 		s += fault.Ref + string(fault.State)
 	}

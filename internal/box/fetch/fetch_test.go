@@ -881,6 +881,8 @@ func TestHoldAndWindow(t *testing.T) {
 	for name, c := range map[string]struct{ begin, end func(*testbox) }{
 		"held": {func(b *testbox) { b.must(os.WriteFile(b.state.Path(layout.Hold), nil, 0o644)) },
 			func(b *testbox) { b.must(os.Remove(b.state.Path(layout.Hold))) }},
+		"a hold ends by itself": {func(b *testbox) { b.holdFor(3 * time.Minute) },
+			func(b *testbox) { b.passes(3 * time.Minute) }},
 		"a window opens": {func(b *testbox) { window(b, time.Now().UTC().Add(3*time.Minute).Format("15:04")+" 1h") },
 			func(b *testbox) { b.passes(3 * time.Minute) }},
 		"the window is changed": {func(b *testbox) { window(b, time.Now().UTC().Add(2*time.Hour).Format("15:04")+" 1h") },
@@ -912,6 +914,23 @@ func TestHoldAndWindow(t *testing.T) {
 			})
 		})
 	}
+}
+
+func (b *testbox) holdFor(length time.Duration) {
+	b.must(os.WriteFile(b.state.Path(layout.Hold), config.Hold{Until: time.Now().Add(length)}.Encode(), 0o644))
+}
+
+// No file changes when a hold ends, and a component at rest notices it all the same: values may wait.
+func TestAnIdleComponentNoticesTheEndOfAHold(t *testing.T) {
+	onBox(t, func(b *testbox) {
+		b.holdFor(time.Hour)
+		c := b.newComponent(b.state.Name)
+		held := c.surroundings()
+		b.passes(time.Hour)
+		if c.surroundings() == held {
+			t.Error("it would not look again")
+		}
+	})
 }
 
 func TestChannel(t *testing.T) {

@@ -168,7 +168,8 @@ func (f *Fetcher) publish(ctx context.Context) error {
 			continue
 		}
 		s := ComponentStatus(state)
-		s.Pending = join(f.inspected().pipelineReasons(name, time.Time{}).Text(), removalWaits(state, now))
+		s.Pending = join(f.inspected().pipelineReasons(name, time.Time{}).Text(), removalWaits(state, now),
+			holdEnd(state, now))
 		s.Gone = true
 		beat.Components[name] = s
 	}
@@ -185,7 +186,7 @@ func (f *Fetcher) publish(ctx context.Context) error {
 			s = ComponentStatus(state)
 		}
 		s.Target, s.Downloaded, s.Pending = told[name].Target, told[name].Downloaded, told[name].Pending
-		s.Pending = join(s.Pending, newValues)
+		s.Pending = join(s.Pending, newValues, holdEnd(state, now))
 		beat.Components[name] = s
 	}
 	beat.Speaks = f.testify(ctx, testimony{beat: beat, key: key, pointers: pointers, claimed: claimed}, now)
@@ -222,6 +223,16 @@ func removalWaits(state record.State, now time.Time) reason.Text {
 		return join(reasonOf(err), reason.Text(reason.Leaving))
 	}
 	return ""
+}
+
+// holdEnd says when the hold of a component ends by itself, if it does. Released commands would refuse a heartbeat with
+// a member for that. They look at the first reason only, so this one comes last.
+func holdEnd(state record.State, now time.Time) reason.Text {
+	hold, _ := config.HoldOn(state.Root, state.Name, now)
+	if hold.Until.IsZero() {
+		return ""
+	}
+	return reason.Of(reason.Postponed, "%s", hold).Text()
 }
 
 // unheard notes that a heartbeat could not be published, and says so once.
@@ -276,7 +287,7 @@ func reasonOf(err error) reason.Text { return outcome.ReasonOf(err, reason.Store
 
 // ComponentStatus is what anybody can read of a component on a box.
 func ComponentStatus(state record.State) contract.ComponentStatus {
-	s := contract.ComponentStatus{Held: config.Held(state.Root, state.Name)}
+	s := contract.ComponentStatus{Held: config.Held(state.Root, state.Name, time.Now())}
 	if conf, err := config.LoadComponent(state.Root, state.Name); err == nil {
 		s.Channel = string(conf.Channel)
 	}

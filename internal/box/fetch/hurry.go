@@ -8,6 +8,7 @@ import (
 
 	"sluice/internal/box/intake"
 	"sluice/internal/box/record"
+	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
@@ -33,7 +34,7 @@ func Hurry(ctx context.Context, state record.State) error {
 		}
 		return time.Time{}
 	}
-	if !keptBack(state) || len(waits()) == 0 || waits().Has(reason.Held) {
+	if !keptBack(state) || len(waits()) == 0 || config.Held(state.Root, state.Name, time.Now()) {
 		return nil
 	}
 	before := answer()

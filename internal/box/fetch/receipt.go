@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"sluice/internal/box/record"
 	"sluice/internal/config"
 	"sluice/internal/contract"
+	"sluice/internal/durable"
 	"sluice/internal/layout"
 	"sluice/internal/status"
 	"sluice/internal/store"
@@ -40,11 +42,15 @@ const (
 type witness struct {
 	rung atomic.Bool // the bell has, since the last write: the store may have been restored, or may allow it now
 
+	unknown atomic.Bool // the store has no place for receipts, as an old door. So it shows none of a failure, either
+
 	mu           sync.Mutex // held while the receipt is written
 	ledger       *waves.Ledger
 	saved        time.Time // when the ledger was
+	unsaved      bool      // the last try has failed
 	savedEntries map[contract.Target]contract.ReceiptEntry
 	group        contract.GroupName
+	alive        contract.Time
 	down         []contract.Component
 	rolling      bool      // as root's records tell
 	written      []byte    // the receipt that the store has; nil: not known
@@ -76,6 +82,17 @@ func (w *witness) setClaim(name contract.Component, claims bool) (changed bool) 
 	return changed
 }
 
+// signOfLife returns the time that the receipt of a member has. It changes in time for each regular heartbeat.
+func (w *witness) signOfLife(now time.Time) contract.Time {
+	if w.group == "" {
+		return contract.Time{}
+	}
+	if now.Round(0).Sub(w.alive.Time).Abs() >= heartInterval/2 {
+		w.alive = contract.At(now.Round(0))
+	}
+	return w.alive
+}
+
 // due returns when the receipt needs attention at the latest, given another time.
 func (w *witness) due(at time.Time) time.Time {
 	w.mu.Lock()
@@ -104,8 +121,9 @@ func (f *Fetcher) testify(ctx context.Context, t testimony, now time.Time) contr
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	awaited := f.observe(t, now)
-	watches := !f.began.IsZero() // `fetch once` ends before any bake does
-	if w.rung.Swap(false) && (awaited || !w.able) {
+	watches := !f.began.IsZero()                 // `fetch once` ends before any bake does
+	refusedIdly := w.retry.Sub(now) > heartRetry // when nobody waited for it
+	if w.rung.Swap(false) && (awaited || !w.able) || awaited && refusedIdly {
 		w.written = nil
 		w.retry = time.Time{}
 	}
@@ -131,13 +149,18 @@ func (f *Fetcher) noteReceipt(err error, awaited bool, now time.Time) {
 	switch {
 	case err == nil:
 		w.retry = time.Time{}
+		w.unknown.Store(false)
 	case errors.Is(err, store.ErrDenied) || store.IsNotExist(err):
+		w.unknown.Store(store.IsNotExist(err))
 		if w.able || !w.refused {
 			f.Log.Info(fmt.Sprintf("this box can't take part in waves or groups: %s", err))
 		}
 		w.able = false
 		w.refused = true
 		w.retry = now.Add(retryReceipts)
+		if awaited { // a credential may have expired for a moment, and others must hear of a failure
+			w.retry = now.Add(heartRetry)
+		}
 	default:
 		f.Log.Debug(fmt.Sprintf("the receipt can't be published: %s", err)) // the heartbeat tells of the store
 		w.retry = now.Add(heartRetry)
@@ -186,6 +209,10 @@ func (f *Fetcher) observeRows(t testimony, pointers []contract.Pointer, now time
 	if w.group != "" {
 		w.down = status.DownComponents(rows)
 		w.rolling = t.claimed || slices.ContainsFunc(rows, status.Row.Restarts)
+		for name := range t.beat.Components {
+			_, told := t.pointers[name]
+			w.rolling = w.rolling || handedOver(record.State{Root: f.Root, Name: name}, told, now)
+		}
 	}
 	uptime := record.Uptime()
 	if f.uptime != nil {
@@ -205,6 +232,28 @@ func (f *Fetcher) observeRows(t testimony, pointers []contract.Pointer, now time
 			}
 		}
 	}
+}
+
+// handOverTime is longer than apply takes to begin with what is staged.
+const handOverTime = 2 * time.Minute
+
+// handedOver reports whether root is about to roll a component although no claim says so: fetch has restarted and not
+// looked yet, or a newer promote has taken the place of the one that root has.
+func handedOver(state record.State, looked bool, now time.Time) bool {
+	result := record.Optional[contract.Result](state, layout.Result)
+	open := func(promote contract.Tuple) bool { // a later one may have ended since, with nothing to stage
+		isIt := func(e contract.Ended) bool { return e.Equal(promote) }
+		return result == nil || !slices.ContainsFunc(result.Endings(), isIt)
+	}
+	if pending := record.Optional[contract.Pending](state, layout.Pending); !looked && pending != nil {
+		return pending.Asked && open(pending.Tuple)
+	}
+	file, err := os.Lstat(state.Path(layout.StagedRecord))
+	if err != nil || now.Sub(file.ModTime()).Abs() > handOverTime {
+		return false
+	}
+	staged := record.Optional[contract.Staged](state, layout.StagedRecord)
+	return staged != nil && open(staged.Tuple)
 }
 
 // affected returns the components that a promote changes on a box.
@@ -232,20 +281,27 @@ func (f *Fetcher) loadLedger() {
 	w.savedEntries = w.ledger.Entries(true)
 }
 
-// saveLedger writes the ledger when a standing has changed, and now and then while something bakes. If it is lost, the
-// bake begins again.
+// saveLedger writes the ledger when a standing has changed, and now and then while something bakes.
 func (f *Fetcher) saveLedger(now time.Time) {
 	w := &f.witness
 	entries := w.ledger.Entries(true)
 	if maps.Equal(entries, w.savedEntries) && (w.next.IsZero() || now.Sub(w.saved) < noteInterval) {
 		return
 	}
-	w.savedEntries = entries
-	w.saved = now
 	data := contract.EncodeRecord(contract.Bakes{Schema: contract.One, Bakes: w.ledger.Bakes})
-	if err := f.Disk.WriteFile(f.ledgerState().Path(layout.Bakes), data, 0o640); err != nil {
+	err := f.flushing().WriteFile(f.ledgerState().Path(layout.Bakes), data, 0o640)
+	if err != nil && !w.unsaved {
 		f.Log.Warn(err.Error())
 	}
+	if w.unsaved = err != nil; !w.unsaved {
+		w.savedEntries = entries
+		w.saved = now
+	}
+}
+
+// flushing returns the disk for what can't be had again after a power cut: a failure, and a pause.
+func (f *Fetcher) flushing() *durable.Disk {
+	return &durable.Disk{Fault: f.Disk.Fault, Replace: f.Disk.Replace}
 }
 
 // writeReceipt writes the receipt, unless the store has it. The witness is locked.
@@ -253,7 +309,7 @@ func (f *Fetcher) writeReceipt(ctx context.Context, id contract.DeploymentID, ke
 	w := &f.witness
 	label := contract.Label(f.Box.Label)
 	receipt := contract.Receipt{Schema: contract.One, Deployment: id, Label: label, Group: w.group, Down: w.down,
-		Rolling: w.rolling || w.claimed(), Promotes: w.ledger.Entries(w.group != "")}.Encode()
+		Rolling: w.rolling || w.claimed(), At: w.signOfLife(time.Now()), Promotes: w.ledger.Entries(w.group != "")}.Encode()
 	if bytes.Equal(receipt, w.written) {
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io/fs"
 	"math"
 	"os"
 	"slices"
@@ -103,7 +104,10 @@ func (t *turn) pending(downloads bool, otherwise reason.Code) reason.Text {
 func (c *component) situation(p contract.Pointer, now time.Time) (waves.Situation, error) {
 	label := contract.Label(c.Box.Label)
 	s := waves.Situation{Pointer: p, Label: label, Poll: c.Box.Poll, Hurry: c.ownerWaits(),
-		FirstInstall: record.Optional[contract.Applied](c.state, layout.Applied) == nil}
+		FirstInstall: c.hasNoBuild()}
+	if c.witness.unknown.Load() {
+		s.Deaf = errors.New("its door is too old for receipts")
+	}
 	changes := affected(p, label)
 	if len(changes) == 0 { // a setup that restarts nothing must be able to correct a wrong window or group
 		s.Closed = closed(config.MayRoll(c.Root, c.state.Name, true, now))
@@ -122,10 +126,19 @@ func (c *component) situation(p contract.Pointer, now time.Time) (waves.Situatio
 	}
 	s.Closed = closed(err)
 	if s.Group, err = config.Group(c.Root, label); s.Group.Name != "" {
-		s.Down = c.downComponents(now)
-		s.Broken = slices.ContainsFunc(changes, func(name contract.Component) bool { return slices.Contains(s.Down, name) })
+		rows := c.ownRows(now)
+		s.Down = status.DownComponents(rows)
+		s.Broken = slices.ContainsFunc(rows, func(r status.Row) bool {
+			return r.Broken() && slices.Contains(changes, contract.Component(r.Component))
+		})
 	}
 	return s, err
+}
+
+// hasNoBuild reports whether nothing of the component runs. A record that is damaged does not say so.
+func (c *component) hasNoBuild() bool {
+	_, err := os.Lstat(c.state.Path(layout.Good))
+	return errors.Is(err, fs.ErrNotExist) && record.Optional[contract.Applied](c.state, layout.Applied) == nil
 }
 
 func closed(err error) reason.Reason {
@@ -135,13 +148,13 @@ func closed(err error) reason.Reason {
 	return outcome.ReasonOf(err, reason.Configuration)
 }
 
-func (c *component) downComponents(now time.Time) []contract.Component {
+func (c *component) ownRows(now time.Time) []status.Row {
 	names, _ := config.Components(c.Root) // each component tells of that
 	beat := contract.Heartbeat{Components: map[contract.Component]contract.ComponentStatus{}}
 	for _, name := range names {
 		beat.Components[name] = ComponentStatus(record.State{Root: c.Root, Name: name})
 	}
-	return status.DownComponents(status.OwnRows(beat, nil, now))
+	return status.OwnRows(beat, nil, now)
 }
 
 // ownerWaits reports whether `sluice sync` waits for the component. One that was killed leaves its file behind.
@@ -162,17 +175,23 @@ func (c *component) noteTurn(now time.Time) {
 	if bytes.Equal(pause, t.notedText) && (t.wait.Code != reason.Spread || now.Sub(t.noted) < noteInterval) {
 		return
 	}
+	disk := c.Disk
+	if t.Record.Pause != nil {
+		disk = c.flushing()
+	}
+	if err := disk.WriteFile(c.state.Path(layout.Turn), contract.EncodeRecord(t.Record), 0o640); err != nil {
+		c.Log.Debug(err.Error()) // the download tells of a disk that can't be written
+		return
+	}
 	t.noted = now
 	t.notedText = pause
-	if err := c.Disk.WriteFile(c.state.Path(layout.Turn), contract.EncodeRecord(t.Record), 0o640); err != nil {
-		c.Log.Debug(err.Error()) // the download tells of a disk that can't be written
-	}
 }
 
 // askInTurn asks root, unless the box has yet to wait.
 func (c *component) askInTurn(ctx context.Context, now time.Time) error {
 	if t := c.turn; t != nil {
-		if t.wait.Code == "" && !c.errand.InVain { // then it still has its claim, and root may be at work already
+		if t.wait.Code == "" {
+			t.situation.Asked = c.errand.InVain
 			t.waitFor(t.Begin(t.situation, c.receipts(ctx), now), now)
 		}
 		if t.wait.Code != "" {

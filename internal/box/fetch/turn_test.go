@@ -360,20 +360,28 @@ func TestSpreadBeginsWhenTheWindowOpens(t *testing.T) {
 	})
 }
 
+// inGroup has the box run a release beside another member, and promotes the next. It returns a receipt of the other.
+func (b *testbox) inGroup() (contract.Pointer, contract.Receipt) {
+	b.t.Helper()
+	b.follow(layout.Pipeline)
+	setup := contract.Setup{"": {contract.GroupKey: "db"},
+		"box-1": {contract.MemberKey: contract.MemberValue(publicKey(key))},
+		other:   {contract.MemberKey: contract.MemberValue(publicKey(signed.Key(other)))}}
+	b.must(os.MkdirAll(b.Root.Path(layout.Good, layout.Box), 0o755))
+	b.must(os.WriteFile(filepath.Join(b.Root.Path(layout.Good, layout.Box), contract.SetupName), setup.Encode(), 0o644))
+	b.answers(b.promote("1", 0), outcome.Applied, "", 1)
+	p := b.promote("2", 0)
+	member := receiptOf(other, p, contract.StandingWaiting)
+	member.Group = "db"
+	member.At = contract.At(time.Now())
+	return p, member
+}
+
 // The box says that it is about to roll before it asks root, and until that has ended.
 func TestMemberOfAGroup(t *testing.T) {
 	onBox(t, func(b *testbox) {
-		b.follow(layout.Pipeline)
-		setup := contract.Setup{"": {contract.GroupKey: "db"},
-			"box-1": {contract.MemberKey: contract.MemberValue(publicKey(key))},
-			other:   {contract.MemberKey: contract.MemberValue(publicKey(signed.Key(other)))}}
-		b.must(os.MkdirAll(b.Root.Path(layout.Good, layout.Box), 0o755))
-		b.must(os.WriteFile(filepath.Join(b.Root.Path(layout.Good, layout.Box), contract.SetupName), setup.Encode(), 0o644))
-		b.answers(b.promote("1", 0), outcome.Applied, "", 1)
-		p := b.promote("2", 0)
+		p, member := b.inGroup()
 		defer b.watch()()
-		member := receiptOf(other, p, contract.StandingWaiting)
-		member.Group = "db"
 		member.Rolling = true
 		b.put(contract.ReceiptKey(other), sealed(member, signed.Key(other)))
 		b.passes(10 * time.Second)
@@ -391,5 +399,120 @@ func TestMemberOfAGroup(t *testing.T) {
 		if own := b.ownReceipt(); own.Rolling || own.About(p).Standing != contract.StandingPassed {
 			b.t.Errorf("%+v", own)
 		}
+	})
+}
+
+func TestMembersShowThatTheyLive(t *testing.T) {
+	onBox(t, func(b *testbox) {
+		_, member := b.inGroup()
+		b.put(contract.ReceiptKey(other), sealed(member, signed.Key(other)))
+		b.Box.Poll = time.Minute
+		time.Sleep(time.Hour) // the other has died meanwhile
+		defer b.watch()()
+		for range 12 {
+			b.passes(3 * time.Minute)
+			if b.waitsFor(reason.Group); time.Since(b.ownReceipt().At.Time) > heartInterval {
+				b.t.Fatalf("its own receipt is of %s", b.ownReceipt().At)
+			}
+		}
+	})
+}
+
+// Only a service that has failed has nothing to lose.
+func TestWhoSkipsTheGroup(t *testing.T) {
+	for state, skips := range map[contract.NodeState]bool{contract.NodeDown: true, contract.NodeStarting: false} {
+		t.Run(string(state), func(t *testing.T) {
+			onBox(t, func(b *testbox) {
+				_, member := b.inGroup()
+				member.Rolling = true
+				b.put(contract.ReceiptKey(other), sealed(member, signed.Key(other)))
+				applied := record.Optional[contract.Applied](b.state, layout.Applied)
+				b.must(b.state.NoteDrift(*applied, nil, []contract.DriftRef{{Ref: "service:a.service", State: state}}, applied.At))
+				defer b.watch()()
+				if b.passes(10 * time.Second); b.raised() != skips {
+					b.t.Errorf("it says %q", b.says())
+				}
+			})
+		})
+	}
+}
+
+func TestWhatRootHasCountsAsRolling(t *testing.T) {
+	onBox(t, func(b *testbox) {
+		p, _ := b.inGroup()
+		expect := func(what string, looked, want bool) {
+			b.t.Helper()
+			now := time.Now()
+			if file, err := os.Lstat(b.state.Path(layout.StagedRecord)); err == nil {
+				now = file.ModTime() // the test has a clock of its own
+			}
+			if handedOver(b.state, looked, now) != want {
+				b.t.Errorf("%s: it is not %t", what, want)
+			}
+		}
+		expect("at rest", false, false)
+		b.must(b.state.Save(layout.Pending, contract.Pending{Tuple: p.Tuple(), Asked: true}))
+		expect("asked before a restart", false, true)
+		expect("the component has its claim again, or none", true, false)
+		staged := record.Optional[contract.Applied](b.state, layout.Applied).Build
+		staged.Tuple = p.Tuple()
+		b.must(b.state.Save(layout.StagedRecord, contract.Staged{Build: staged}))
+		expect("staged", true, true)
+		b.answers(p, outcome.Applied, "", 1)
+		expect("ended", true, false)
+		result := *record.Optional[contract.Result](b.state, layout.Result)
+		result.Before = []contract.Ended{result.Ended()}
+		result.PromotedAt = contract.At(result.PromotedAt.Add(time.Second))
+		b.must(b.state.Save(layout.Result, result))
+		expect("the same release was promoted again", true, false)
+	})
+}
+
+// Root can't reach the store, so it does not answer. A witness fails before it can again.
+func TestLastLookBeforeRootIsAskedAgain(t *testing.T) {
+	onBox(t, func(b *testbox) {
+		p := b.inWaves(other, signed.Key(other))
+		b.put(contract.ReceiptKey(other), sealed(receiptOf(other, p, contract.StandingPassed), signed.Key(other)))
+		defer b.watch()()
+		for range 2 {
+			b.passes(70 * time.Second)
+			b.hasAsked()
+		}
+		b.put(contract.ReceiptKey(other), sealed(receiptOf(other, p, contract.StandingFailed), signed.Key(other)))
+		if b.passes(5 * time.Minute); b.raised() {
+			b.t.Errorf("it has asked again, and says %q", b.says())
+		}
+	})
+}
+
+// A store that refuses a witness for a moment must not keep its failure from the others. While it does, the box can't
+// tell whether another has failed.
+func TestARefusedReceiptIsSoonWrittenAgain(t *testing.T) {
+	onBox(t, func(b *testbox) {
+		receipts := &receiptStore{Store: b.Store}
+		receipts.refuses.Store(true)
+		b.Store = receipts
+		b.store.opens = func() { time.Sleep(time.Second) }
+		p := b.inWaves("box-1", key)
+		defer b.watch()()
+		b.passes(10 * time.Second)
+		b.waitsFor(reason.Store)
+		b.answers(p, outcome.RolledBack, "gate: x", reason.MaxAttempts)
+		b.passes(10 * time.Second)
+		receipts.refuses.Store(false)
+		if b.passes(time.Minute); b.ownReceipt().About(p).Standing != contract.StandingFailed {
+			b.t.Errorf("%+v", b.ownReceipt())
+		}
+	})
+}
+
+func TestADamagedRecordIsNoFirstInstall(t *testing.T) {
+	onBox(t, func(b *testbox) {
+		b.inWaves(other, signed.Key(other))
+		b.must(os.MkdirAll(b.state.Path(layout.Good), 0o755))
+		b.must(os.WriteFile(b.state.Path(layout.Applied), []byte("{"), 0o644))
+		defer b.watch()()
+		b.passes(10 * time.Second)
+		b.waitsFor(reason.Wave)
 	})
 }

@@ -163,7 +163,7 @@ func (s State) Decision(p *contract.Pointer, set trust.Set, config contract.Dige
 func (s State) Known(report func(error)) (decide.In, error) {
 	drift := Optional[contract.Drift](s, layout.Drift) // heal repairs this one, the journal and the trial
 	// On a held box nothing is put back, unless a roll is open that may need it.
-	mend := drift != nil && drift.SetDamaged && (s.Open() || !config.Held(s.Root, s.Name))
+	mend := drift != nil && drift.SetDamaged && (s.Open() || !config.Held(s.Root, s.Name, time.Now()))
 	in := decide.In{Platform: contract.Here(), Damaged: mend,
 		Journal: Optional[contract.Journal](s, layout.Journal), Trial: Optional[contract.Trial](s, layout.Trial)}
 	return in, errors.Join(read(s, layout.Seen, &in.Seen, report), read(s, layout.Applied, &in.Applied, report),

@@ -17,7 +17,7 @@ import (
 // for fetch, which can't ask the service manager.
 type SelfCheck struct {
 	At     time.Time `json:"at"`
-	Faults []Fault   `json:"faults"`
+	Faults []Fault   `json:"faults" max:"maxListed"`
 }
 
 // A Fault is what is wrong with one unit of the pipeline.
@@ -52,7 +52,7 @@ func LoadSelfCheck(root layout.Root, at layout.Place) (SelfCheck, error) {
 		return SelfCheck{}, err
 	}
 	var check SelfCheck
-	if err := json.Unmarshal(data, &check); err != nil {
+	if err := contract.DecodeLenient(data, &check); err != nil {
 		return SelfCheck{}, fmt.Errorf("reading %q: %w", path, err)
 	}
 	return check, nil

@@ -230,7 +230,7 @@ func (k *Keeper) differs(ctx context.Context, state record.State, names []contra
 		return "drift.json describes the previous build"
 	}
 	seen, due := kept.Keep(ctx, graph.Keeping{Now: contract.At(time.Now()), Pause: decide.Backoff}, told)
-	differences := news(seen, told, due && !config.Held(k.Root, state.Name))
+	differences := news(seen, told, due && !config.Held(k.Root, state.Name, time.Now()))
 	if excusePassed(state, w) {
 		differences += "a probe that failed before the roll now passes"
 	}

@@ -27,14 +27,14 @@ import (
 // Which deltas are made. A box that finds none downloads the whole bundle, so it is enough to have those that pay.
 const (
 	minForDelta = 256 << 10 // bytes of a bundle: a smaller one comes as fast
-	maxForDelta = 1 << 30   // bytes that both builds have unpacked
+	largeBuilds = 1 << 30   // bytes that both have unpacked, from which on there must be room to spare
 	maxBases    = 2         // releases that deltas are from
 )
 
 // Why a delta is left out, although nothing is wrong.
 var (
-	errNoGain   = errors.New("a delta would be more than half its size")
-	errTooLarge = errors.New("it is too large for a delta")
+	errNoGain = errors.New("a delta would be more than half its size")
+	errNoRoom = errors.New("the temporary folder has too little room to make a delta")
 )
 
 // Add returns the release of a plan with deltas from what most boxes run: with one, a box downloads what has
@@ -72,7 +72,7 @@ func Add(ctx context.Context, s *repo.Snapshot, head repo.Head, u repo.Upload, r
 				a.Deltas = append(a.Deltas, d)
 				s.Notice(fmt.Sprintf("Boxes on %s download %s of %s %s, and not %s.", on, humanize.IBytes(uint64(d.Size)),
 					u.Component, r.Version, humanize.IBytes(uint64(a.Size))))
-			case errors.Is(err, errNoGain), errors.Is(err, errTooLarge):
+			case errors.Is(err, errNoGain), errors.Is(err, errNoRoom):
 				s.Notice(fmt.Sprintf("Boxes on %s download the whole bundle of %s %s: %s.", on, u.Component, r.Version, err))
 			default:
 				s.Notice(fmt.Sprintf("warning: boxes on %s download the whole bundle of %s %s: %s", on, u.Component,
@@ -103,12 +103,26 @@ func bases(p contract.Pointer, next contract.Version, rows []status.Row) []contr
 	return all[:min(len(all), maxBases)]
 }
 
+// checkRoom returns errNoRoom if the delta of large builds would take more than half of what is free in a folder, which
+// may be in memory. It holds both builds, the proof, and the delta twice.
+func checkRoom(folder string, old, next contract.Artifact) error {
+	if old.TarSize+next.TarSize <= largeBuilds {
+		return nil
+	}
+	wanted := 2 * (old.TarSize + 2*next.TarSize + 2*next.Size)
+	free, err := durable.Free(folder)
+	if err == nil && free < wanted {
+		err = fmt.Errorf("%w: set TMPDIR to one with %s free", errNoRoom, humanize.IBytes(uint64(wanted)))
+	}
+	return err
+}
+
 // makeDelta makes a delta from an earlier release, proves it, and puts it into the store.
 func makeDelta(ctx context.Context, s *repo.Snapshot, u repo.Upload, platform contract.Platform, from contract.Version,
 	old contract.Artifact) (d contract.Delta, _ error) {
 	a := u.Release.Artifacts[platform]
-	if a.TarSize+old.TarSize > maxForDelta {
-		return d, errTooLarge
+	if err := checkRoom(os.TempDir(), old, a); err != nil {
+		return d, err
 	}
 	dir, err := os.MkdirTemp("", "sluice-delta-")
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"sluice/internal/bundle"
 	"sluice/internal/contract"
+	"sluice/internal/durable"
 	"sluice/internal/operator/repo"
 	"sluice/internal/outcome"
 	"sluice/internal/status"
@@ -101,5 +102,21 @@ func TestBundleThatBreaksOff(t *testing.T) {
 	err := unpack(t.Context(), snapshotOf(cutOff{}), contract.Artifact{Key: "any", Size: 1, TarSize: 1}, t.TempDir())
 	if !errors.Is(err, store.ErrTransient) || outcome.IsRefused(err) {
 		t.Error(err)
+	}
+}
+
+// Large builds get a delta if there is room for it. Small ones don't ask.
+func TestRoomForLargeBuilds(t *testing.T) {
+	dir := t.TempDir()
+	if err := checkRoom(filepath.Join(dir, "none"), contract.Artifact{TarSize: 1}, contract.Artifact{}); err != nil {
+		t.Error(err)
+	}
+	if err := checkRoom(dir, contract.Artifact{TarSize: 1 << 60}, contract.Artifact{}); !errors.Is(err, errNoRoom) {
+		t.Errorf("an exabyte fits: %v", err)
+	}
+	if free, _ := durable.Free(dir); free > 3*largeBuilds {
+		if err := checkRoom(dir, contract.Artifact{TarSize: largeBuilds + 1}, contract.Artifact{}); err != nil {
+			t.Error(err)
+		}
 	}
 }

@@ -55,10 +55,14 @@ func AddEffects(ctx context.Context, s *repo.Snapshot, p *Proposal, promote Requ
 		b := f.box(ctx, rowsOf[r.Label])
 		windowed[r.Label] = b.window(promote.Urgent) != ""
 		b.tooOld = tooOld[r.Label]
+		before := len(effects)
 		if promote.Setup != nil {
 			effects = append(effects, f.withUnblocked(ctx, b, f.ofSetup(ctx, b))...)
 		} else {
 			effects = append(effects, f.withUnblocked(ctx, b, []Effect{f.ofRelease(ctx, b)})...)
+		}
+		if slices.ContainsFunc(effects[before:], func(e Effect) bool { return e.From != "" }) {
+			p.noteGroup(b)
 		}
 	}
 	slices.SortFunc(effects, func(a, b Effect) int {
@@ -66,6 +70,18 @@ func AddEffects(ctx context.Context, s *repo.Snapshot, p *Proposal, promote Requ
 	})
 	p.Effects = effects
 	p.Warnings = slices.Concat(p.Warnings, f.postponed(ctx, rows, windowed), f.withFailedValues())
+}
+
+// noteGroup notes a box that keeps to a group. It goes by the setup that it has, and not by the one that it gets.
+func (p *Proposal) noteGroup(b boxView) {
+	name := b.has.GroupOf(b.label)
+	if name == "" || b.has[b.label][contract.MemberKey] == "" {
+		return
+	}
+	if p.Groups == nil {
+		p.Groups = map[contract.GroupName][]contract.Label{}
+	}
+	p.Groups[name] = append(p.Groups[name], b.label)
 }
 
 type forecaster struct {

@@ -66,6 +66,8 @@ type Proposal struct {
 	WaveSizes []int          // how many boxes each of its waves is meant to have
 	Source    *status.Record // of the release on the channel that it comes from
 
+	Groups map[contract.GroupName][]contract.Label // the members on which it changes something that runs
+
 	RevertedSecrets []setups.SecretLine // of a rollback of component box: see setups.Reverted
 }
 
@@ -159,7 +161,7 @@ func ProposeRollback(ctx context.Context, s *repo.Snapshot, head repo.Head, r re
 	p.Rolls = status.Rolls(before, after)
 	p.RevertedSecrets = setups.Reverted(p.Channel, before, after)
 	p.Warnings = slices.Concat(setups.RevertedWarnings(p.RevertedSecrets), failedBefore(p),
-		Retries(ctx, s, p.Channel, before, after, rows))
+		Retries(ctx, s, p.Channel, before, after, rows), setups.LaterReaderWarnings(p.Channel, release, after, rows))
 	forecast.Setup = after
 	AddEffects(ctx, s, &p, forecast, rows)
 	return p, nil

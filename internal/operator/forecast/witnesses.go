@@ -9,6 +9,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/layout"
 	"sluice/internal/operator/repo"
+	"sluice/internal/reason"
 	"sluice/internal/status"
 	"sluice/internal/waves"
 )
@@ -91,7 +92,8 @@ func (c Choice) Candidates(ctx context.Context, s *repo.Snapshot, boxes []*statu
 func (c Choice) preference(r *status.Row, setup contract.Setup, down bool) preference {
 	label := contract.Label(r.Label)
 	const window = "SLUICE_WINDOW"
-	last := r.LastEnding()
+	_, failed := r.LastFailure(c.Version)
+	failed = failed || r.LastEnding().Version == c.Version && r.Verdict().Blames
 	switch {
 	case r.Held || r.State == status.Silent:
 		return absent
@@ -99,9 +101,10 @@ func (c Choice) preference(r *status.Row, setup contract.Setup, down bool) prefe
 		return wasMute
 	case down && setup.GroupOf(label) != "":
 		return downInGroup
-	case r.Component != layout.Box && last.Version == c.Version && (status.EndedBadly(last) || r.Verdict().Blames):
+	case r.Component != layout.Box && failed:
 		return hasFailedIt
-	case r.NeedsPerson(), r.Running == "": // a first install says little about an update
+	// A first install says little about an update, and a service that the owner has turned off nothing.
+	case r.NeedsPerson(), r.Running == "", r.State == status.Changed, r.Reason.List().Has(reason.Off):
 		return unwell
 	case r.Running == string(c.Version):
 		return runsIt

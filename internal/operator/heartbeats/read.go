@@ -44,6 +44,8 @@ type Reader struct {
 	Trust  trust.Set
 	Cache  *Cache
 	Notice func(string)
+	// Invitations returns the trusted ones. It is called by many goroutines.
+	Invitations func(context.Context) (map[contract.Digest]contract.Invitation, error)
 }
 
 // A rosterFunc returns the accepted boxes. That takes long for a large fleet, so it runs while the store lists.
@@ -223,7 +225,10 @@ func (v *verifier) enrolment(ctx context.Context, label contract.Label) (cached[
 	keys, _, err := reread(ctx, v.Store, e, contract.MaxEnvelope, v.before.Boxes[label].Keys,
 		func(data []byte) (contract.BoxKeys, error) {
 			e, err := v.Trust.Enrolment(data, label)
-			return e.Payload.BoxKeys, err
+			if err != nil {
+				return v.invited(ctx, data, label, err)
+			}
+			return e.Payload.BoxKeys, nil
 		})
 	if at, gone := v.listed.Payload.Forgotten[keys.What.Digest()]; err == nil && gone {
 		err = outcome.Refuse(reason.Replay, "this box was forgotten at %s, and somebody has put its enrolment back. If "+
@@ -232,8 +237,31 @@ func (v *verifier) enrolment(ctx context.Context, label contract.Label) (cached[
 	return keys, err
 }
 
+// invited returns the keys of an enrolment that an open invitation has signed. If none has, it returns otherwise.
+func (v *verifier) invited(ctx context.Context, data []byte, label contract.Label,
+	otherwise error) (contract.BoxKeys, error) {
+	all, err := v.Invitations(ctx)
+	if err != nil {
+		return contract.BoxKeys{}, err
+	}
+	id := trust.InvitationOf(data)
+	invitation, listed := all[id]
+	if _, spent := v.listed.Payload.Forgotten[id]; spent || invitation.Ended != "" {
+		return contract.BoxKeys{}, outcome.Refuse(reason.Replay, "it was enrolled with an invitation that has ended. "+
+			"Run 'sluice forget %s', and invite it again if it is yours", label)
+	}
+	if !listed {
+		return contract.BoxKeys{}, otherwise
+	}
+	e, err := trust.Invited(data, invitation.Terms)
+	if err == nil && e.Payload.Label != label {
+		return contract.BoxKeys{}, otherwise
+	}
+	return e.Payload.BoxKeys, err
+}
+
 // verify reads a heartbeat, which is valid if the box that it must be from has signed it. A box that is not accepted
-// must have been enrolled with the deployment file.
+// must have been enrolled with the deployment file or an invitation.
 func (v *verifier) verify(ctx context.Context, e store.Entry) (b status.Heartbeat, now cacheEntry) {
 	b.Box, _ = contract.ParseBoxKey(e.Key, contract.StatusPrefix)
 	keys, unknown := v.keysOf(ctx, b.Box)

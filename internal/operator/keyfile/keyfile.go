@@ -16,6 +16,7 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/operator/userfile"
 	"sluice/internal/outcome"
+	"sluice/internal/plaintext"
 	"sluice/internal/trust"
 )
 
@@ -182,7 +183,7 @@ func readPEM(path, kind, do string) ([]byte, error) {
 		return nil, err
 	}
 	var lines []string // a key may have been typed from paper
-	for line := range strings.Lines(string(data)) {
+	for line := range strings.Lines(string(plaintext.Clean(data))) {
 		if line = strings.TrimSpace(line); line != "" {
 			lines = append(lines, line)
 		}

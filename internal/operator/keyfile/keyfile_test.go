@@ -30,6 +30,22 @@ func TestATypedKey(t *testing.T) {
 	}
 }
 
+func TestAKeyFromWindows(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a.key")
+	private, err := New(path, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, path, append([]byte("\ufeff"), bytes.ReplaceAll(data, []byte("\n"), []byte("\r\n"))...))
+	if read, err := ReadPrivate(path); err != nil || !read.Equal(private) {
+		t.Error(err)
+	}
+}
+
 func TestEncryptedKey(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "a.key")
 	write(t, file, pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")}))

@@ -74,7 +74,7 @@ func (n *news) settled() bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(n.Rollouts, status.Rollout.NeedsPerson) &&
+	return !n.Unjudged && !slices.ContainsFunc(n.Rollouts, status.Rollout.NeedsPerson) &&
 		!slices.ContainsFunc(n.Rows, func(r status.Row) bool { return r.NeedsPerson() || r.Underway() })
 }
 

@@ -41,7 +41,7 @@ type Console struct {
 const (
 	tokenFile = "token"
 	caFile    = "ca.crt"
-	maxCA     = 1 << 20 // bytes
+	MaxCA     = 1 << 20 // bytes
 	maxToken  = 1 << 10 // bytes
 )
 
@@ -93,7 +93,7 @@ func openConsole(dir string) (*Console, error) {
 		return nil, nil
 	}
 	settings, serr := config.Operator(filepath.Join(dir, SettingsFile))
-	ca, cerr := durable.ReadFile(filepath.Join(dir, caFile), maxCA)
+	ca, cerr := durable.ReadFile(filepath.Join(dir, caFile), MaxCA)
 	if errors.Is(cerr, fs.ErrNotExist) {
 		cerr = nil
 	}

@@ -1,12 +1,10 @@
 package profile
 
 import (
-	"io"
-	"os"
-
 	"sluice/internal/contract"
 	"sluice/internal/operator/userfile"
 	"sluice/internal/outcome"
+	"sluice/internal/plaintext"
 )
 
 // ReadDeployment reads a deployment file.
@@ -16,20 +14,12 @@ func ReadDeployment(path string) (contract.Deployment, error) {
 	if err != nil {
 		return contract.Deployment{}, err
 	}
-	return decodeDeployment(path, data)
+	return DecodeDeployment(path, data)
 }
 
-// ReceiveDeployment reads a deployment file from standard input. So no other machine gets a copy of the
-// secret that it is.
-func ReceiveDeployment() (contract.Deployment, error) {
-	data, err := io.ReadAll(io.LimitReader(os.Stdin, contract.MaxEnvelope+1))
-	if err != nil {
-		return contract.Deployment{}, outcome.Config("reading standard input: %w", err)
-	}
-	return decodeDeployment("standard input", data)
-}
-
-func decodeDeployment(name string, data []byte) (contract.Deployment, error) {
+// DecodeDeployment reads a deployment file that has come from somewhere.
+func DecodeDeployment(name string, data []byte) (contract.Deployment, error) {
+	data = plaintext.Clean(data)
 	d, err := contract.Spoken.DecodeDeployment(data)
 	if err != nil {
 		return d, &outcome.ConfigError{Err: &BadDeployment{data, contract.In(name, err)}}

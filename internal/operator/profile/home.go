@@ -28,6 +28,8 @@ import (
 //	seen/<c>/<ch>/<p>  what each of its versions on a channel is made of, for a platform
 //	boxes.json         the newest list of accepted boxes
 //	forgotten.json     the keys of boxes that were ever forgotten
+//	enrolment/<n>      the enrolment key that was made here for trust document n; a secret
+//	door-*             the authority of its doors: see package authority
 //	copies/            what else it takes to restore the store: see copies.go
 //	looks              a cache of the last heartbeats
 type Home struct {

@@ -51,13 +51,20 @@ func (h *Home) Forgotten(lists ...contract.Boxes) (map[contract.Digest]contract.
 	return known, userfile.Disk.WriteFile(h.Path(forgottenFile), all.Encode(), 0o600)
 }
 
+// KeepRoster remembers the newest list of accepted boxes.
+func (h *Home) KeepRoster(data []byte) error {
+	if h.Dir == "" {
+		return nil
+	}
+	return userfile.Disk.WriteFile(h.Path(RosterFile), data, 0o600)
+}
+
 // ConfirmRoster remembers a list of accepted boxes that this machine has written.
 func (h *Home) ConfirmRoster(data []byte) error {
 	if h.Dir == "" {
 		return nil
 	}
-	return errors.Join(userfile.Disk.WriteFile(h.Path(RosterFile), data, 0o600),
-		userfile.Disk.WriteFile(h.Path(confirmedFile), data, 0o600))
+	return errors.Join(h.KeepRoster(data), userfile.Disk.WriteFile(h.Path(confirmedFile), data, 0o600))
 }
 
 // Unconfirmed returns the boxes of a list that this machine has not accepted itself, or whose

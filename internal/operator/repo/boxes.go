@@ -15,12 +15,22 @@ import (
 
 // Reader returns a reader of heartbeats under the snapshot's trust document.
 func (s *Snapshot) Reader() heartbeats.Reader {
-	return heartbeats.Reader{Store: s.Store, Trust: s.Trust, Cache: s.Cache, Notice: s.Notice}
+	return heartbeats.Reader{Store: s.Store, Trust: s.Trust, Cache: s.Cache, Notice: s.Notice,
+		Invitations: func(ctx context.Context) (map[contract.Digest]contract.Invitation, error) {
+			list, err := s.Invitations(ctx)
+			return list.Invitations, err
+		}}
 }
 
 // heartbeats returns those of all boxes.
 func (s *Snapshot) heartbeats(ctx context.Context) ([]status.Heartbeat, error) {
-	return once(&s.beats, func() ([]status.Heartbeat, error) { return s.Reader().All(ctx, s.Roster) })
+	return once(&s.beats, func() ([]status.Heartbeat, error) {
+		all, err := s.Reader().All(ctx, s.Roster)
+		for i := range all {
+			all[i] = s.Scope.redact(all[i])
+		}
+		return all, err
+	})
 }
 
 // Heartbeat reads that of one box.
@@ -29,7 +39,7 @@ func (s *Snapshot) Heartbeat(ctx context.Context, label contract.Label) (status.
 	if err != nil {
 		return status.Heartbeat{}, err
 	}
-	return s.Reader().One(ctx, listed, label), nil
+	return s.Scope.redact(s.Reader().One(ctx, listed, label)), nil
 }
 
 // followers are the heartbeats, and what follows from a setup that a box is about to take: between

@@ -2,9 +2,11 @@ package repo
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
@@ -68,14 +70,17 @@ func (s *Snapshot) warnOfCopy(err error) {
 }
 
 func (s *Snapshot) keepTokens(ctx context.Context) error {
-	tokens, etag, err := token.Read(ctx, s.Store, "")
-	if errors.Is(err, store.ErrDenied) { // not every operator looks after the door
-		return nil
+	shards, err := token.Shards(ctx, s.Store)
+	errs := []error{err}
+	for _, key := range append(shards, token.Key) {
+		tokens, etag, err := token.ReadObject(ctx, s.Store, key, "")
+		if err == nil && etag != "" {
+			err = s.Home.KeepCopy(key, tokens.Encode())
+		}
+		errs = append(errs, err)
 	}
-	if err != nil || etag == "" {
-		return err
-	}
-	return s.Home.KeepCopy(token.Key, tokens.Encode())
+	// Not every operator looks after the door.
+	return cmp.Or(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, store.ErrDenied) })...)
 }
 
 // keepEarlyTrust keeps documents apart from those that the home has accepted: nothing proves an earlier document by a

@@ -232,6 +232,11 @@ func (head Head) Had(v contract.Version) bool {
 		func(r contract.Release) bool { return r.Version == v })
 }
 
+// Audited reports whether the audit tells of a release, which may have left the history since.
+func (head Head) Audited(v contract.Version) bool {
+	return slices.ContainsFunc(head.Payload.Audit, func(a contract.Audit) bool { return a.To == string(v) })
+}
+
 // WentBack reports whether a release was rolled back, and is not current again.
 func (head Head) WentBack(v contract.Version) bool {
 	return head.Payload.Current.Version != v && slices.ContainsFunc(head.Payload.Audit, func(a contract.Audit) bool {

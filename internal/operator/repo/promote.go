@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"time"
 
 	"sluice/internal/contract"
@@ -50,6 +51,30 @@ func (r *Repo) Promote(ctx context.Context, head Head, n Promotion) (Head, error
 	}
 	return r.swap(ctx, head, change{op: cmp.Or(n.Op, rand.Text()), manifest: n.Manifest, strand: n.Strand, at: n.At,
 		edit: edit})
+}
+
+// Amend puts a setup in the place of one with the same lines, for all boxes at once. It is a promote for boxes, and
+// none for people: neither the history nor the audit gets an entry, so a rollback still undoes the last real change.
+func (r *Repo) Amend(ctx context.Context, head Head, setup contract.Release, rollout *contract.Rollout) (Head, error) {
+	edit := func(_ *Snapshot, p *contract.Pointer, now time.Time) (string, error) {
+		if p.Rollout().Paused() { // since its caller has looked
+			return "", fmt.Errorf("%s on %s is paused", p.Component, p.Channel)
+		}
+		p.PromotedAt = contract.At(now)
+		p.Payload.Current = setup
+		p.Payload.Spread = 0
+		p.Payload.Rollout = rollout
+		renew(&p.Payload, nil, now)
+		return "", nil
+	}
+	return r.swap(ctx, head, change{op: rand.Text(), manifest: contract.One, edit: edit,
+		strand: true}) // it needs no more of a box than the pointer that it replaces
+}
+
+// IsAmended reports whether Amend has written the pointer.
+func (head Head) IsAmended() bool {
+	audit := head.Payload.Audit
+	return len(audit) > 0 && audit[0].To != string(head.Payload.Current.Version)
 }
 
 // A Renewal is a new expiry for a pointer.

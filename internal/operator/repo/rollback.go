@@ -86,13 +86,14 @@ func (s *Snapshot) Earlier(ctx context.Context, p contract.Pointer, r Rollback) 
 	}
 	switch {
 	case slices.Contains(status.Undone(p.Payload), to):
-		return 0, fmt.Errorf("%s %s was rolled back: to have it again, promote it with 'sluice update'", p.Component, to)
+		plain := fmt.Sprintf("%s %s was rolled back: to have it again, promote it", p.Component, to)
+		return 0, outcome.Explain(fmt.Errorf("%s with 'sluice update'", plain), outcome.InputTo, "%s", plain)
 	case len(known) == 0:
-		return 0, fmt.Errorf("%s on %s has no earlier release to go back to: promote another one with 'sluice update'",
-			p.Component, p.Channel)
+		plain := fmt.Sprintf("%s on %s has no earlier release to go back to: promote another one", p.Component, p.Channel)
+		return 0, outcome.Explain(fmt.Errorf("%s with 'sluice update'", plain), outcome.NoInput, "%s", plain)
 	}
-	return 0, outcome.Unknown("earlier release", to, known, fmt.Sprintf("sluice history %s -channel %s", p.Component,
-		p.Channel))
+	return 0, outcome.About(outcome.InputTo,
+		outcome.Unknown("earlier release", to, known, fmt.Sprintf("sluice history %s -channel %s", p.Component, p.Channel)))
 }
 
 // A Rollback is how a rollback goes back.
@@ -116,6 +117,12 @@ func (r Rollback) Leaves(p contract.PointerPayload, i int) []contract.Version {
 		to = p.History[i].Version
 		for _, e := range p.History[:i] {
 			left = append(left, e.Version)
+		}
+	}
+	// A witness may run a release that has stopped in its waves, and so is not in the history.
+	if since := slices.IndexFunc(p.Audit, func(a contract.Audit) bool { return a.To == string(to) }); since > 0 {
+		for _, a := range p.Audit[:since] {
+			left = append(left, contract.Version(a.To))
 		}
 	}
 	var once []contract.Version

@@ -9,6 +9,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/operator/parallel"
+	"sluice/internal/outcome"
 	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/internal/trust"
@@ -46,30 +47,31 @@ func (s *Snapshot) Rollout(ctx context.Context, p contract.Pointer, rows []statu
 	return status.RolloutOf(p, evidence, rows, s.Now()), nil
 }
 
-// Rollouts judges those of all promotes that some boxes follow.
-func (s *Snapshot) Rollouts(ctx context.Context, rows []status.Row) ([]status.Rollout, error) {
-	var all []status.Rollout
-	for _, p := range (status.Survey{Rows: rows}).Pointers() {
+// Rollouts judges those of the promotes that some rows follow. all are the rows of all boxes. With an error it still
+// returns those that it could read.
+func (s *Snapshot) Rollouts(ctx context.Context, some, all []status.Row) (rollouts []status.Rollout, err error) {
+	for _, p := range (status.Survey{Rows: some}).Pointers() {
 		if !status.HasRollout(*p) {
 			continue
 		}
-		rollout, err := s.Rollout(ctx, *p, rows)
-		if err != nil {
-			return all, err
+		if rollout, unread := s.Rollout(ctx, *p, all); unread != nil {
+			err = errors.Join(err, unread)
+		} else {
+			rollouts = append(rollouts, rollout)
 		}
-		all = append(all, rollout)
 	}
-	return all, nil
+	return rollouts, err
 }
 
 // A Revision is a new signature on the same promote, with another rollout.
 type Revision struct {
 	// Pause pauses the rollout, or continues it; nil: as before. Only this gets a new time. So a revision that nobody has
 	// decided on can't undo a pause that the store has hidden from its signer.
-	Pause *bool
-	Waves []contract.Wave // in the place of those that it has; nil: the same
-	Open  bool            // it has no waves any more
-	Now   bool            // nor a spread, and boxes don't wait for their windows
+	Pause  *bool
+	Failed contract.Label  // of a pause: see contract.Pause
+	Waves  []contract.Wave // in the place of those that it has; nil: the same
+	Open   bool            // it has no waves any more
+	Now    bool            // nor a spread, and boxes don't wait for their windows
 
 	Strand bool // also if boxes of the channel can't read it
 }
@@ -78,15 +80,16 @@ type Revision struct {
 func (r *Repo) Revise(ctx context.Context, head Head, n Revision) (Head, error) {
 	edit := func(s *Snapshot, p *contract.Pointer, now time.Time) (string, error) {
 		if !p.PromotedAt.Equal(head.PromotedAt.Time) {
-			return "", fmt.Errorf("%s on %s is now %s, by another promote, which stays as it is: see 'sluice status'",
-				p.Component, p.Channel, p.Payload.Current.Version)
+			plain := fmt.Sprintf("%s on %s is now %s, by another promote, which stays as it is", p.Component, p.Channel,
+				p.Payload.Current.Version)
+			return "", outcome.Explain(fmt.Errorf("%s: see 'sluice status'", plain), outcome.NoInput, "%s", plain)
 		}
 		rollout := p.Rollout()
 		if n.Pause != nil {
 			if last := rollout.Pause; last != nil && !now.After(last.At.Time) { // of a clock that was ahead
 				now = last.At.Add(time.Nanosecond)
 			}
-			rollout.Pause = &contract.Pause{On: *n.Pause, At: contract.At(now), By: s.Actor}
+			rollout.Pause = &contract.Pause{On: *n.Pause, At: contract.At(now), By: s.Actor, Failed: n.Failed}
 		}
 		if n.Waves != nil {
 			rollout.Waves = n.Waves

@@ -14,7 +14,6 @@ import (
 	"sluice/internal/durable"
 	"sluice/internal/operator/heartbeats"
 	"sluice/internal/operator/profile"
-	"sluice/internal/operator/userfile"
 	"sluice/internal/outcome"
 	"sluice/internal/store"
 	"sluice/internal/trust"
@@ -114,14 +113,25 @@ func (s *Snapshot) ownAndStoredRoster(ctx context.Context) (own contract.Boxes, 
 		return own, theirs, err
 	}
 	theirs.Boxes = list
-	if s.Home.Dir != "" && list.PromotedAt.After(own.PromotedAt.Time) {
-		err = userfile.Disk.WriteFile(s.Home.Path(profile.RosterFile), object.Data, 0o600)
+	if list.PromotedAt.After(own.PromotedAt.Time) {
+		err = s.Home.KeepRoster(object.Data)
 	}
 	return own, theirs, err
 }
 
 // EditRoster changes the signed list of accepted boxes.
 func (r *Repo) EditRoster(ctx context.Context, change func(*contract.BoxesPayload) error) error {
+	return r.editRoster(ctx, change, r.Home.ConfirmRoster)
+}
+
+// EditRosterUnasked is EditRoster for a change that nobody has looked at. It does not make the list this machine's own:
+// whoever has stolen a key may have added to it.
+func (r *Repo) EditRosterUnasked(ctx context.Context, change func(*contract.BoxesPayload) error) error {
+	return r.editRoster(ctx, change, r.Home.KeepRoster)
+}
+
+func (r *Repo) editRoster(ctx context.Context, change func(*contract.BoxesPayload) error,
+	keep func([]byte) error) error {
 	for range SwapTries {
 		s, err := r.Snapshot(ctx)
 		if err != nil {
@@ -155,7 +165,7 @@ func (r *Repo) EditRoster(ctx context.Context, change func(*contract.BoxesPayloa
 			continue
 		}
 		if err == nil {
-			err = s.Home.ConfirmRoster(data)
+			err = keep(data)
 		}
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"errors"
+	"fmt"
 	"os"
 	"os/user"
 	"slices"
@@ -33,10 +34,10 @@ func Actor() string {
 // Signs returns nil if boxes accept a promote that the operator's keys have signed.
 func (s *Snapshot) Signs(t contract.Target) error {
 	if only := s.Scope.Only; len(only) > 0 && !slices.Contains(only, t) {
-		return outcome.Config("%s may promote only %s, and not %s", s.Actor, only, t)
+		return outOfScope("%s may promote only %s, and not %s", s.Actor, only, t)
 	}
 	if s.Scope.NoSetups && t.Component == layout.Box {
-		return outcome.Config("%s may not say what boxes run: that is for owners", s.Actor)
+		return outOfScope("%s may not say what boxes run: that is for owners", s.Actor)
 	}
 	err := s.Trust.Suffices(t, publicKeys(s.Keys)...)
 	if err == nil {
@@ -50,6 +51,15 @@ func (s *Snapshot) Signs(t contract.Target) error {
 		return outcome.Config("can't promote: %w. See 'sluice trust show'", err)
 	}
 	return nil
+}
+
+// A ScopeError says that a target is not in the Scope of whoever acts.
+type ScopeError string
+
+func (e ScopeError) Error() string { return string(e) }
+
+func outOfScope(format string, args ...any) error {
+	return &outcome.ConfigError{Err: ScopeError(fmt.Sprintf(format, args...))}
 }
 
 func publicKeys(keys []ed25519.PrivateKey) []ed25519.PublicKey {
@@ -71,12 +81,6 @@ type Repo struct {
 	Now    func() time.Time
 	Notice func(string) // gets what the operator should know although nothing has failed
 	Cache  *heartbeats.Cache
-}
-
-// A Scope limits what an actor may promote, whatever the keys may sign. The zero value limits nothing.
-type Scope struct {
-	Only     []contract.Target // empty: any
-	NoSetups bool              // a build server does not say what boxes run
 }
 
 // NewRepo returns the repo of a home. It reads nothing yet.
@@ -104,6 +108,9 @@ type documents struct {
 	setups    map[contract.Digest]answered[readSetup]
 	roster    *answered[heartbeats.Roster]
 	beats     *answered[[]status.Heartbeat]
+	acts      *answered[actList]
+
+	invitations invitationsRead
 }
 
 // An answered is how a read has ended.

@@ -33,7 +33,7 @@ type change struct {
 	strand   bool          // it is written even if boxes of the channel can't read it
 	at       time.Time     // its time; zero: now
 	decided  bool          // it is no promote, but an operator has chosen to sign this one
-	// edit returns the action for the audit, or "" if it is no promote: then the promote time stays.
+	// edit returns the action for the audit, or "" for none: then it leaves the promote time to edit.
 	edit func(s *Snapshot, p *contract.Pointer, now time.Time) (action string, err error)
 }
 
@@ -167,7 +167,7 @@ func (s *Snapshot) readBack(ctx context.Context, head Head, next contract.Pointe
 	mine := slices.IndexFunc(found.Payload.Audit, func(a contract.Audit) bool { return a.Op == op })
 	refresh := next.PromotedAt.Equal(head.PromotedAt.Time)
 	switch {
-	case mine == 0 || refresh && string(found.Encode()) == string(next.Encode()):
+	case mine == 0 || string(found.Encode()) == string(next.Encode()):
 		s.Notice(fmt.Sprintf("the store's answer was lost, but %s is already yours", what))
 		return found, false, nil
 	case mine > 0:
@@ -188,9 +188,11 @@ func (s *Snapshot) readBack(ctx context.Context, head Head, next contract.Pointe
 	if len(found.Payload.Audit) > 0 {
 		last = found.Payload.Audit[0]
 	}
-	return found, false,
-		fmt.Errorf("lost to %s, who made %s %s (%s) at %s: yours was not promoted. See 'sluice status', and run "+
-			"this again if you still want it", last.Actor, what, found.Payload.Current.Version, last.Action, found.PromotedAt)
+	overtaken := fmt.Errorf("lost to %s, who made %s %s (%s) at %s: yours was not promoted. See 'sluice status', and run "+
+		"this again if you still want it", last.Actor, what, found.Payload.Current.Version, last.Action, found.PromotedAt)
+	return found, false, outcome.Explain(overtaken, outcome.NoInput,
+		"since this was planned, %s has changed %s to %s. Yours was not promoted: ask for it again if you still want it",
+		last.Actor, what, found.Payload.Current.Version)
 }
 
 // fit signs a pointer. If it is too large for a box to read, fit drops the oldest

@@ -70,7 +70,9 @@ func (s *Snapshot) NotPromoted(ctx context.Context, t contract.Target) error {
 		}
 	}
 	if len(channels) == 0 {
-		return outcome.Unknown("release of component", t.Component, components, "sluice status")
+		return outcome.About(outcome.InputComponent,
+			outcome.Unknown("release of component", t.Component, components, "sluice status"))
 	}
-	return outcome.Unknown("release of "+string(t.Component)+" on channel", t.Channel, channels, "sluice status")
+	return outcome.About(outcome.InputChannel,
+		outcome.Unknown("release of "+string(t.Component)+" on channel", t.Channel, channels, "sluice status"))
 }

@@ -19,6 +19,7 @@ import (
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/userfile"
 	"sluice/internal/outcome"
+	"sluice/internal/plaintext"
 	"sluice/internal/reason"
 	"sluice/internal/trust"
 )
@@ -48,7 +49,7 @@ func ReadDraft(path string) (Draft, error) {
 		return Draft{}, err
 	}
 	var t contract.Trust
-	e, err := contract.Spoken.DecodeEnvelope(data)
+	e, err := contract.Spoken.DecodeEnvelope(plaintext.Clean(data))
 	if err == nil {
 		t, err = contract.Spoken.DecodeTrust(e.Payload)
 	}

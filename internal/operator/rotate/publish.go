@@ -2,6 +2,7 @@ package rotate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,12 @@ type Publication struct {
 	Strange []contract.Label // of them, those that this machine has not accepted as they are
 	boxes   []byte           // that list
 	etag    string           // of the list that it replaces
+
+	NewBoxes map[contract.Label]contract.BoxKeys // that nobody has accepted, if a new enrolment key must sign for them
+	seed     []byte                              // of that key
+
+	Withdrawn, Staying []contract.Terms // the open invitations, if a key is removed that could make them
+	invitations        signedAgain
 }
 
 // Resign is a pointer that is valid only under the previous trust document.
@@ -96,10 +103,13 @@ func Prepare(ctx context.Context, s *repo.Snapshot, d Draft, strand bool) (*Publ
 	if err := p.checkNoBoxAhead(ctx); err != nil {
 		return nil, err
 	}
-	if err := p.signBoxes(ctx); err != nil {
+	if err := cmp.Or(p.signBoxes(ctx), p.signInvitations(ctx)); err != nil {
 		return nil, err
 	}
-	return p, p.survey(ctx, now)
+	if err := p.survey(ctx, now); err != nil {
+		return nil, err
+	}
+	return p, p.planEnrolments(ctx)
 }
 
 // checkNoBoxAhead returns an error if an accepted box has seen a newer promote than the store shows. A replayed pointer
@@ -262,7 +272,7 @@ func (p *Publication) read(ctx context.Context, key string) (contract.Envelope, 
 	return e, o.ETag, err
 }
 
-// Publish writes the document, then the pointers, then bumps the serial. If it is interrupted, it can run again.
+// Publish writes the document, then what it signs again, then bumps the serial. If it is interrupted, it can run again.
 func (p *Publication) Publish(ctx context.Context) error {
 	now := p.Now()
 	if !p.published {
@@ -295,6 +305,7 @@ func (p *Publication) Publish(ctx context.Context) error {
 		}
 		errs = append(errs, err)
 	}
+	errs = append(errs, p.writeInvitations(ctx), p.moveEnrolments(ctx))
 	// A promote that came in between was signed by keys that are no longer trusted.
 	after := *p
 	if err := after.survey(ctx, now); err != nil {
@@ -309,6 +320,7 @@ func (p *Publication) Publish(ctx context.Context) error {
 			}
 		}
 	}
+	defer p.recordPublication(ctx) // after the bell: boxes must not wait for it
 	if err := errors.Join(errs...); err != nil {
 		return errors.Join(fmt.Errorf("trust document %d is published, but not all could be signed again: "+
 			"run this again, and read the list: %w", p.Set.Number, err), repo.BumpSerial(ctx, p.Store, now))

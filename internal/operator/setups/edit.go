@@ -98,8 +98,10 @@ func Edit(setup contract.Setup, label contract.Label, lines []string) (contract.
 			}
 		}
 		if _, there := section[key]; value == "" && !there {
-			return nil, outcome.Guide("%q: there is no such line to remove. See 'sluice set'", line)
+			return nil, outcome.Explain(outcome.Guide("%q: there is no such line to remove. See 'sluice set'", line),
+				outcome.InputValue, "%s is not set here, so there is nothing to take away", key)
 		}
+		value = config.Portable(key, value)
 		section[key] = value
 		if value == "" || value == all[key] {
 			delete(section, key)

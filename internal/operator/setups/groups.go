@@ -56,6 +56,17 @@ func GroupWarnings(setup contract.Setup) (warnings []string) {
 	return warnings
 }
 
+// Joining returns the members of the groups that a setup gives a new member.
+func Joining(was, is contract.Setup) []contract.Label {
+	grown := map[contract.GroupName]bool{}
+	for _, label := range is.Members() {
+		if name := is.GroupOf(label); name != was.GroupOf(label) {
+			grown[name] = true
+		}
+	}
+	return slices.DeleteFunc(is.Members(), func(label contract.Label) bool { return !grown[is.GroupOf(label)] })
+}
+
 // Ungrouped returns the boxes that have left their groups and are in none now, the latest first. A box that still has
 // an earlier setup must not wait for them.
 func Ungrouped(before contract.Pointer, was, is contract.Setup) []contract.Label {

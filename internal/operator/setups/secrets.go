@@ -127,3 +127,21 @@ func UnacceptedWarnings(ch contract.Channel, setup contract.Setup, rows []status
 	}
 	return out
 }
+
+// LaterReaderWarnings says which boxes were accepted after an earlier release of a setup was encrypted. Each keeps the
+// secrets that it has, but can read none of that release.
+func LaterReaderWarnings(ch contract.Channel, release contract.Release, setup contract.Setup,
+	rows []status.Row) []string {
+	var later []string
+	for _, r := range rows {
+		if r.Follows(contract.Target{Component: layout.Box, Channel: ch}) && r.AcceptedAt.After(release.ReleasedAt.Time) &&
+			len(contract.Setup{"": setup.For(contract.Label(r.Label))}.Secrets()) > 0 {
+			later = append(later, r.Label)
+		}
+	}
+	if len(later) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("that setup is not encrypted for %s: run 'sluice set -again -channel %s' afterwards",
+		status.Some(later), ch)}
+}

@@ -20,6 +20,7 @@ func TestEditSetup(t *testing.T) {
 		"another component":              {"", "hello=stable", false},
 		"one is taken away":              {"", "db=", false},
 		"a value":                        {"", "db.PORT=3 SLUICE_RATE=5", false},
+		"a new spelling":                 {"", "SLUICE_POLL=1min SLUICE_WINDOW=2:00-3:30 db.PORT=1min", false},
 		"a box does without":             {"shop-7", "db=none", false},
 		"a box is like all others":       {"shop-7", "db.PORT=", false},
 		"a box has what all have":        {"shop-7", "db.PORT=1", false},

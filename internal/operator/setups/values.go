@@ -75,12 +75,20 @@ func checkDeclared(releases []contract.Manifest, name, value string) error {
 			if err == nil {
 				return nil
 			}
-			first = cmp.Or(first, err)
+			if v.Secret && contract.SecretOf(value) == "" {
+				err = outcome.Explain(err, outcome.InputValue, "it is a secret: set it as one")
+			}
+			first = cmp.Or(first, outcome.About(outcome.InputValue, err))
 		}
 	}
-	switch {
-	case first != nil:
+	if first != nil {
 		return first
+	}
+	return outcome.About(outcome.InputName, undeclared(name, releases, declared))
+}
+
+func undeclared(name string, releases []contract.Manifest, declared map[string]bool) error {
+	switch {
 	case len(releases) == 0:
 		return errors.New("nothing of this component is promoted: promote it first")
 	case len(declared) == 0:

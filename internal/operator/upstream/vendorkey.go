@@ -2,9 +2,11 @@ package upstream
 
 import (
 	"aead.dev/minisign"
+	"bytes"
 
 	"sluice/internal/operator/userfile"
 	"sluice/internal/outcome"
+	"sluice/internal/plaintext"
 	"sluice/internal/reason"
 )
 
@@ -22,7 +24,7 @@ func ReadVendorKey(path string) (VendorKey, error) {
 	if err != nil {
 		return k, err
 	}
-	if err := k.public.UnmarshalText(data); err != nil {
+	if err := k.public.UnmarshalText(bytes.TrimSpace(plaintext.Clean(data))); err != nil {
 		return k, outcome.Config("%q is not a minisign public key", path)
 	}
 	return k, nil

@@ -1,24 +1,43 @@
 package verb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
+	"strings"
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
-	"sluice/internal/operator/parallel"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
 	"sluice/internal/outcome"
 )
 
 // AcceptBoxes lets boxes be trusted that say which keys they have, and of which kind they are. A person has to see the
-// plan: nobody else knows whether there is such a box.
+// plan, unless the request has the fingerprint: nobody else knows whether there is such a box.
 type AcceptBoxes struct {
 	Labels []contract.Label // none: all that are new
+	// Fingerprint is that of the keys of the only label, as the box itself has told it; nil: none is given.
+	Fingerprint *string
+}
+
+// fingerprintForm is that of contract.BoxKeys.Fingerprint, in either case.
+var fingerprintForm = regexp.MustCompile(`^[0-9a-fA-F]{32}$`)
+
+// Check returns an error if the request contradicts itself.
+func (a AcceptBoxes) Check() error {
+	switch {
+	case a.Fingerprint == nil:
+	case len(a.Labels) != 1:
+		return outcome.Usage("-fingerprint is that of one box: sluice trust accept LABEL -fingerprint KEY")
+	case !fingerprintForm.MatchString(*a.Fingerprint):
+		return outcome.Usage("-fingerprint must be all 32 digits of the key that 'sluice enroll' has printed on the box")
+	}
+	return nil
 }
 
 // An AcceptPlan has the boxes to accept.
@@ -27,6 +46,8 @@ type AcceptPlan struct {
 	// ChangedKind has those that were accepted as another kind. They are only accepted by name: an attacker who has
 	// compromised one would get the secrets of its new kind.
 	ChangedKind map[contract.Label]contract.AcceptedBox
+	// Already is the box of a fingerprint, if that is accepted with these keys.
+	Already contract.Label
 
 	repo *repo.Repo
 }
@@ -40,16 +61,22 @@ type AcceptResult struct {
 
 // Plan finds the boxes.
 func (a AcceptBoxes) Plan(ctx context.Context, s *repo.Snapshot) (*AcceptPlan, error) {
+	if err := a.Check(); err != nil {
+		return nil, err
+	}
 	candidates, err := NewBoxes(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	p := &AcceptPlan{Boxes: map[contract.Label]contract.AcceptedBox{},
 		ChangedKind: map[contract.Label]contract.AcceptedBox{}, repo: s.Repo}
+	if a.Fingerprint != nil {
+		return p, p.byFingerprint(ctx, s, candidates, a.Labels[0], strings.ToLower(*a.Fingerprint))
+	}
 	for _, label := range a.Labels {
 		box, there := candidates[label]
 		if !there {
-			return nil, outcome.Unknown("new box", label, Labels(candidates), "sluice status")
+			return nil, outcome.About(outcome.InputName, outcome.Unknown("new box", label, Labels(candidates), "sluice status"))
 		}
 		p.Boxes[label] = box
 	}
@@ -63,6 +90,37 @@ func (a AcceptBoxes) Plan(ctx context.Context, s *repo.Snapshot) (*AcceptPlan, e
 		}
 	}
 	return p, nil
+}
+
+// byFingerprint plans to accept a box if it has these keys. They don't vouch for a change of its kind: a script that
+// runs again would give a compromised box the secrets of any kind.
+func (p *AcceptPlan) byFingerprint(ctx context.Context, s *repo.Snapshot,
+	candidates map[contract.Label]contract.AcceptedBox, label contract.Label, fingerprint string) error {
+	roster, err := s.Roster(ctx)
+	if err != nil {
+		return err
+	}
+	listed, accepted := roster.Payload.Boxes[label]
+	box, isCandidate := candidates[label]
+	switch {
+	case !accepted && !isCandidate:
+		return outcome.Unknown("new box", label, Labels(candidates), "sluice status")
+	case accepted && listed.Fingerprint() != fingerprint:
+		return outcome.Config("%s is accepted with key %s, which is not the one given. Nothing was changed. If the box "+
+			"was replaced, run 'sluice forget %[1]s', and enroll it again", label, listed.Fingerprint())
+	case !accepted && box.Fingerprint() != fingerprint:
+		return outcome.Config("%s is enrolled with key %s, which is not the one given. Nothing was changed. If yours is "+
+			"from that box, another machine has taken its name: run 'sluice forget %[1]s', and enroll it again", label,
+			box.Fingerprint())
+	case !isCandidate:
+		p.Already = label
+	case listed.Kind != "":
+		p.Already = label
+		p.ChangedKind[label] = box
+	default: // it is new, or had not said its kind when it was accepted
+		p.Boxes[label] = box
+	}
+	return nil
 }
 
 // Commit accepts the boxes that still say the same: a person may take long to check them. One that keeps changing stops
@@ -90,7 +148,9 @@ func (p *AcceptPlan) Commit(ctx context.Context) (result AcceptResult, _ error) 
 	if err := Accept(ctx, s, same); err != nil {
 		return result, err
 	}
+	s.KeepCopies(ctx) // of the tokens of invited ones
 	result.Accepted = Labels(same)
+	s.Record(ctx, contract.Act{Kind: contract.ActBoxesAccepted, Names: result.Accepted})
 	for _, label := range result.Accepted {
 		kind := same[label].Kind
 		if kind == "" || slices.Contains(result.NeedSecrets, kind) {
@@ -133,28 +193,15 @@ func NewBoxes(ctx context.Context, s *repo.Snapshot) (map[contract.Label]contrac
 			out[label] = box
 		}
 	}
-	keys, err := s.Store.List(ctx, contract.EnrolmentPrefix)
+	enrolled, err := s.NewEnrolments(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var labels []contract.Label
-	for _, key := range keys {
-		label, ok := contract.ParseBoxKey(key, contract.EnrolmentPrefix)
-		if _, there := known.Payload.Boxes[label]; ok && !there {
-			labels = append(labels, label)
-		}
+	invited, err := s.InvitedBy(ctx, enrolled)
+	for label, keys := range enrolled { // the kind is that which the operator has signed, whatever the box says
+		out[label] = contract.AcceptedBox{BoxKeys: keys, Kind: cmp.Or(invited[label].Kind, kinds[label])}
 	}
-	boxes := make([]contract.BoxKeys, len(labels))
-	errs := make([]error, len(labels))
-	parallel.Each(len(labels), func(i int) { boxes[i], errs[i] = s.Reader().Keys(ctx, known, labels[i]) })
-	for i, label := range labels {
-		if errs[i] == nil {
-			out[label] = contract.AcceptedBox{BoxKeys: boxes[i], Kind: kinds[label]}
-		} else {
-			s.Notice(fmt.Sprintf("%s: %s", label, errs[i]))
-		}
-	}
-	return out, nil
+	return out, err
 }
 
 // Accept adds boxes to the signed list.

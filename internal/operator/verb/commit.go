@@ -1,14 +1,17 @@
 package verb
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"time"
 
+	"sluice/internal/contract"
 	"sluice/internal/operator/deltas"
 	"sluice/internal/operator/repo"
+	"sluice/internal/outcome"
 	"sluice/internal/status"
 )
 
@@ -39,6 +42,9 @@ type Result struct {
 // Commit writes the plan: first all bundles, then each pointer in the place of the head that the plan has shown.
 func (p *Plan) Commit(ctx context.Context, progress Progress) (Result, error) {
 	result := Result{plan: p}
+	if err := p.checkReadersStay(ctx); err != nil {
+		return result, err
+	}
 	if err := p.mirror(ctx, progress); err != nil {
 		return result, err
 	}
@@ -68,6 +74,35 @@ func (p *Plan) Commit(ctx context.Context, progress Progress) (Result, error) {
 		errs = append(errs, p.finish())
 	}
 	return result, errors.Join(errs...)
+}
+
+// checkReadersStay returns an error if the plan has encrypted secrets for a box that was forgotten since. A plan may
+// wait long for its answer, and the box may have been stolen. It would read the bundle without any pointer.
+func (p *Plan) checkReadersStay(ctx context.Context) error {
+	var readers []contract.Label
+	for _, step := range p.Steps {
+		readers = append(readers, step.Readers...)
+	}
+	if len(readers) == 0 {
+		return nil
+	}
+	s, err := p.snapshot.Again(ctx)
+	if err != nil {
+		return err
+	}
+	then, thenErr := p.snapshot.Roster(ctx)
+	now, err := s.Roster(ctx)
+	if err := cmp.Or(thenErr, err); err != nil {
+		return err
+	}
+	for _, label := range readers {
+		if then.Payload.Boxes[label].Fingerprint() != now.Payload.Boxes[label].Fingerprint() {
+			err := fmt.Errorf("since this was planned, box %s was forgotten, which could read its secrets. Nothing was "+
+				"promoted: ask for it again", label)
+			return outcome.About(outcome.NoInput, err)
+		}
+	}
+	return nil
 }
 
 func (s Step) pastTense() string {

@@ -41,7 +41,7 @@ func CreateDeployment(ctx context.Context, s store.Store, dir string, d contract
 		p.Families[l] = contract.Family{Keys: append(f.Keys[:len(f.Keys):len(f.Keys)], id), Threshold: 1}
 	}
 	name(contract.TrustLadder, recovery)
-	name(contract.EnrolmentLadder, ed25519.NewKeyFromSeed(d.Enrolment).Public().(ed25519.PublicKey))
+	name(contract.EnrolmentLadder, trust.EnrolmentPublic(d.Enrolment))
 	d.Trust = trust.Sign(contract.TrustLadder, doc.Encode(), key)
 	h, err := profile.NewHome(dir, d, settings)
 	if err != nil {
@@ -126,14 +126,21 @@ func Renew(ctx context.Context, s store.Store, h *profile.Home, d contract.Deplo
 	if err != nil {
 		return err
 	}
+	switch seed, err := h.EnrolmentSeed(snapshot.Trust); {
+	case err == nil: // it is a new one if 'sluice trust publish' was interrupted
+		d.Enrolment = seed
+	case !errors.Is(err, profile.ErrEnrolmentReplaced): // such a file still serves for all else
+		return err
+	}
 	if d.Trust, err = contract.Spoken.DecodeEnvelope(newest); err != nil {
 		return err
 	}
 	if d.Floors, err = snapshot.Floors(ctx, contract.At(time.Now())); err != nil {
 		return err
 	}
-	// The verbs that need the boxes say why they can't be read. Here they are read for the home's copies.
+	// The verbs that need the boxes or the acts say why they can't be read. Here they are read for the home's copies.
 	_, _ = snapshot.TrustedHeartbeats(ctx)
+	_, _ = snapshot.Acts(ctx)
 	snapshot.KeepCopies(ctx)
 	return h.Save(d)
 }

@@ -1,6 +1,7 @@
 package verb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,7 @@ type Followed struct {
 	Rollout *status.Rollout // the newest, if it has waves or is paused
 
 	counted  bool // the boxes were, at least once
+	fresh    bool // in the last poll
 	repeats  bool // the release was current before this command, so it may be halted only if boxes have yet to take it
 	finished bool // its rollout can be signed as complete
 }
@@ -91,7 +93,7 @@ func Follow(ctx context.Context, r *repo.Repo, all []*Followed, rollout Rollout,
 	notice := ""
 	r = r.WithNotice(func(text string) { notice = text }) // the observer may be drawing where it would go
 	for _, f := range all {
-		f.Err = errors.New("could not read the state of the boxes in time")
+		f.Err = cmp.Or(f.Err, errors.New("could not read the state of the boxes in time"))
 	}
 	for {
 		Poll(limited, r, all)
@@ -148,6 +150,7 @@ func Poll(ctx context.Context, r *repo.Repo, all []*Followed) {
 		if err == nil {
 			current, err = s.Head(ctx, f.Target())
 		}
+		f.fresh = false
 		var rollout *status.Rollout
 		if err == nil && status.HasRollout(current.Pointer) {
 			rollout = new(status.Rollout)
@@ -187,6 +190,7 @@ func (f *Followed) count(r *repo.Repo, current repo.Head, rollout *status.Rollou
 		f.disarm(r)
 	}
 	f.counted = true
+	f.fresh = true
 	rolls := slices.ContainsFunc(f.Tally.Rows, func(r status.Row) bool { return r.State == status.Rolling })
 	switch {
 	case f.Stopped() && (f.MayHalt || !rolls):
@@ -206,7 +210,7 @@ func (f *Followed) Stopped() bool {
 func (f *Followed) untilLastTurn(now time.Time) time.Duration {
 	guards := f.HaltAfter > 0
 	switch {
-	case f.Ending != "":
+	case f.Ending != "", !f.fresh: // a store that stays away must not keep the command for ever
 		return -1
 	case f.Rollout == nil && guards:
 		return status.LastTurn(&f.Pointer).Sub(now)

@@ -11,13 +11,15 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
+	"sluice/internal/outcome"
 	"sluice/internal/status"
 	"sluice/internal/store"
 	"sluice/internal/token"
 )
 
 // Forget removes all that the store knows of a box, and lets no door accept it any more. A machine that takes its place
-// can be enrolled, with new keys. It also takes back the access of a user of the console who has that name.
+// can be enrolled, with new keys. It also withdraws an invitation of that name, and takes back the access of a user of
+// the console who has it.
 type Forget struct {
 	Label  contract.Label
 	Caller contract.Label // who asks through a console; "" on its own machine
@@ -27,8 +29,10 @@ type Forget struct {
 type ForgetPlan struct {
 	Label   contract.Label
 	Box     bool
+	Invited bool             // there is an open invitation
 	Kind    contract.Channel // of the box
 	Secrets []string         // that it can read
+	Stopped []status.Rollout // that it has stopped as a witness. They are paused instead
 	User    *contract.Token  // nil if there is none
 	Granted []contract.Token // the users whom that one has let in
 
@@ -48,9 +52,15 @@ func (f Forget) Plan(ctx context.Context, s *repo.Snapshot) (*ForgetPlan, error)
 			return nil, err
 		}
 		p.Granted = slices.DeleteFunc(users, func(u contract.Token) bool { return u.By != f.Label })
+		p.Granted = slices.CompactFunc(p.Granted, func(a, b contract.Token) bool { return a.Label == b.Label })
 	}
+	invitations, err := s.Invitations(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p.Invited = len(openNamed(invitations, f.Label)) > 0
 	unknown := checkKnown(ctx, s, f.Label)
-	if unknown != nil && p.User == nil {
+	if unknown != nil && p.User == nil && !p.Invited {
 		return nil, unknown
 	}
 	p.Box = unknown == nil
@@ -58,6 +68,7 @@ func (f Forget) Plan(ctx context.Context, s *repo.Snapshot) (*ForgetPlan, error)
 		return p, nil
 	}
 	rows, err := s.Rows(ctx)
+	p.Stopped = stoppedBy(ctx, s, f.Label, rows)
 	p.Kind = status.KindOf(rows, f.Label)
 	if p.Kind != "" {
 		p.Secrets, err = setups.SecretsOf(ctx, s, p.Kind, f.Label)
@@ -70,6 +81,9 @@ func (f Forget) Plan(ctx context.Context, s *repo.Snapshot) (*ForgetPlan, error)
 
 // Commit forgets the user and the box. If it is interrupted, the request can be made again.
 func (p *ForgetPlan) Commit(ctx context.Context) error {
+	names := []contract.Label{p.Label}
+	var acts []contract.Act
+	defer func() { p.snapshot.Record(ctx, acts...) }() // last: a thief's box must not stay trusted while this waits
 	if p.User != nil {
 		users, err := p.snapshot.Home.ConsoleTokens()
 		if err == nil {
@@ -78,31 +92,47 @@ func (p *ForgetPlan) Commit(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		acts = append(acts, contract.Act{Kind: contract.ActUserRevoked, Names: names, Role: p.User.Role})
 	}
-	if !p.Box {
+	if !p.Box && !p.Invited {
 		return nil
 	}
 	s, err := p.snapshot.Again(ctx) // the keys to revoke are those that have the name now
 	if err != nil {
 		return err
 	}
-	return forgetBox(ctx, s, p.Label)
+	if err := withdraw(ctx, s, p.Label); err != nil {
+		return err
+	}
+	if p.Invited {
+		acts = append(acts, contract.Act{Kind: contract.ActInvitationWithdrawn, Names: names})
+	}
+	// A machine may have used the invitation while the operator was asked.
+	if p.Box = p.Box || checkKnown(ctx, s, p.Label) == nil; !p.Box {
+		return nil
+	}
+	if err := revokeKeys(ctx, s, p.Label); err != nil { // first: from now on they are not trusted
+		return err
+	}
+	acts = append(acts, contract.Act{Kind: contract.ActBoxForgotten, Names: names})
+	return removeBox(ctx, s, p.Label)
 }
 
-func forgetBox(ctx context.Context, s *repo.Snapshot, label contract.Label) error {
+func revokeKeys(ctx context.Context, s *repo.Snapshot, label contract.Label) error {
 	roster, err := s.Roster(ctx)
 	if err != nil {
 		return err
 	}
 	keys, _ := s.Reader().Keys(ctx, roster, label) // its enrolment may be damaged, or gone
-	// First: from now on its keys are not trusted.
-	if err := s.EditRoster(ctx, func(p *contract.BoxesPayload) error {
+	return s.EditRoster(ctx, func(p *contract.BoxesPayload) error {
 		delete(p.Boxes, label)
 		p.Forgotten[keys.Digest()] = contract.At(s.Now())
 		return nil
-	}); err != nil {
-		return err
-	}
+	})
+}
+
+// removeBox shuts the doors for a box, and removes what it has written.
+func removeBox(ctx context.Context, s *repo.Snapshot, label contract.Label) error {
 	if err := token.Deny(ctx, s.Store, label, "", s.Now()); err != nil {
 		return err
 	}
@@ -115,6 +145,9 @@ func forgetBox(ctx context.Context, s *repo.Snapshot, label contract.Label) erro
 		err = s.Store.Delete(ctx, contract.ReceiptKey(label))
 	}
 	if err != nil {
+		return err
+	}
+	if err := dropTries(ctx, s, label); err != nil {
 		return err
 	}
 	// Last: without the last two, a second run would find no such box.
@@ -137,8 +170,8 @@ func denyShared(ctx context.Context, s *repo.Snapshot, label contract.Label) err
 	if err != nil {
 		return err
 	}
-	_, etag, err := token.Read(ctx, bucket, "")
-	if err == nil && etag != "" { // otherwise no door serves the whole bucket
+	served, err := token.Served(ctx, bucket)
+	if served { // otherwise no door serves the whole bucket
 		err = token.Deny(ctx, bucket, label, strings.Trim(fleet, "/"), s.Now())
 	}
 	if errors.Is(err, store.ErrDenied) {
@@ -164,5 +197,5 @@ func checkKnown(ctx context.Context, s *repo.Snapshot, label contract.Label) err
 		}
 	}
 	rows, _ := s.Rows(ctx)
-	return status.UnknownBox(string(label), rows)
+	return outcome.About(outcome.InputName, status.UnknownBox(string(label), rows))
 }

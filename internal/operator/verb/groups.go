@@ -68,6 +68,14 @@ func unfinishedParts(ctx context.Context, s *repo.Snapshot, promoted Setup) stat
 	return status.PartsFrom(changes)
 }
 
+// stoppedOn returns the witnesses that have stopped the rollout of a head, as far as that can be read.
+func stoppedOn(ctx context.Context, s *repo.Snapshot, head repo.Head, rows []status.Row) []contract.Label {
+	if rollout, _ := s.Rollout(ctx, head.Pointer, rows); rollout.State == status.RolloutStopped {
+		return rollout.Failed
+	}
+	return nil
+}
+
 // setupBefore returns the setup that boxes had before that of a head; an empty one if that can't be told.
 func setupBefore(ctx context.Context, s *repo.Snapshot, head repo.Head) contract.Setup {
 	if len(head.Payload.History) == 0 {

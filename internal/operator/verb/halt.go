@@ -29,7 +29,12 @@ func (p *Plan) limitHalt(ctx context.Context, f *Followed) {
 		return
 	}
 	arrival := slices.IndexFunc(f.Payload.Audit, func(a contract.Audit) bool { return a.From != a.To })
-	lasts := rolloutLasts(ctx, p.snapshot, earlier.Pointer)
+	lasts, err := rolloutLasts(ctx, p.snapshot, earlier.Pointer)
+	if err != nil { // whoever has asked for a guard must not be left to believe in one
+		f.Ending = EndingUnknown
+		f.Err = err
+		return
+	}
 	if f.Component == layout.Box { // the last setup may be about something else, and a new one has nothing to take back
 		changed := status.PartsFrom(earlier.Rollout().Changes)
 		lasts = lasts && len(p.Steps) == 0 && len(changed) > 0 && len(withParts(changed, f.Parts)) == len(changed)
@@ -41,19 +46,16 @@ func (p *Plan) limitHalt(ctx context.Context, f *Followed) {
 
 // rolloutLasts reports whether boxes may yet begin with a promote in their turn, or have only just done so. Nobody may
 // have signed a rollout as complete that has ended long ago.
-func rolloutLasts(ctx context.Context, s *repo.Snapshot, p contract.Pointer) bool {
+func rolloutLasts(ctx context.Context, s *repo.Snapshot, p contract.Pointer) (bool, error) {
 	lastTurn := status.LastTurn(&p)
 	if p.Payload.Rollout != nil {
 		rollout, err := s.Rollout(ctx, p, nil)
-		if err != nil {
-			return false
-		}
-		if rollout.State != status.RolloutOpen {
-			return true
+		if err != nil || rollout.State != status.RolloutOpen {
+			return err == nil, err
 		}
 		lastTurn = rollout.Since.Add(time.Duration(p.Payload.Spread))
 	}
-	return s.Now().Before(lastTurn.Add(status.LateAfter))
+	return s.Now().Before(lastTurn.Add(status.LateAfter)), nil
 }
 
 func (f *Followed) disarm(r *repo.Repo) {

@@ -1,7 +1,6 @@
 package verb
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,26 +26,29 @@ func History(ctx context.Context, s *repo.Snapshot, c contract.Component,
 	if len(targets) == 0 && c != "" {
 		return nil, s.NotPromoted(ctx, contract.Target{Component: c, Channel: ch})
 	}
-	out := []status.Change{}
 	all, errs := s.Heads(ctx, targets...)
 	var current []contract.Pointer
 	for _, head := range all {
 		current = append(current, head.Pointer)
-		for _, a := range head.Payload.Audit {
-			out = append(out, status.Change{Component: head.Component, Channel: head.Channel, Action: a.Action, From: a.From,
-				To: a.To, By: a.Actor, At: a.At})
-		}
 	}
+	out := status.Changes(current)
 	beats, err := s.TrustedHeartbeats(ctx)
-	slices.SortStableFunc(out, func(a, b status.Change) int {
-		return cmp.Or(a.At.Compare(b.At.Time), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Channel, b.Channel))
-	})
 	status.CountOutcomes(out, s.RowsOf(ctx, beats), current)
 	unread := func(b status.Heartbeat) bool { return errors.Is(b.Err, store.ErrTransient) }
 	if i := slices.IndexFunc(beats, unread); i >= 0 {
 		errs = append(errs, fmt.Errorf("not all boxes are counted: %w", beats[i].Err))
 	}
 	return out, errors.Join(append(errs, err)...)
+}
+
+// Acts returns what operators have done beside promoting, the newest last. It needs no key.
+func Acts(ctx context.Context, s *repo.Snapshot) ([]status.Act, error) {
+	recorded, err := s.Acts(ctx)
+	acts := make([]status.Act, len(recorded))
+	for i, act := range recorded {
+		acts[i] = status.Act(act)
+	}
+	return acts, err
 }
 
 // BoxHistory returns how the last promotes ended on a box, the newest last.

@@ -11,6 +11,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/layout"
+	"sluice/internal/operator/authority"
 	"sluice/internal/operator/keyfile"
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/repo"
@@ -30,12 +31,17 @@ type Init struct {
 	KeyFile      string // of the key that signs from day to day; "": a new one in the home
 	RecoveryFile string // "": in the home
 	Bootstrap    Bootstrap
+
+	StoreFolder string      // of Store, which is made if it is missing; "": the store must be there
+	Door        DoorAddress // that gets a certificate of the deployment's authority. It overrules BoxStore
+	DoorFiles   string      // the folder for that certificate and its key
 }
 
 // An InitPlan is an Init that can be carried out.
 type InitPlan struct {
 	Init
-	Deployment contract.Deployment // a new one has no keys yet
+	Deployment       contract.Deployment // a new one has no keys yet
+	PreviousBoxStore string              // "" if the deployment is new
 }
 
 // An InitResult is a deployment in which boxes can be enrolled.
@@ -45,6 +51,8 @@ type InitResult struct {
 	RecoveryFile string         // "" unless the key was made just now
 	Setup        contract.Setup // that boxes get
 	HasPipeline  bool           // the store has Sluice's own programs, which each box needs
+	Replaced     bool           // the enrolment key of the deployment file was replaced, on another machine
+	Authority    []byte         // the deployment's own, if it vouches for the boxes' store; DER
 }
 
 // Plan makes the deployment file, and checks that nothing is in the way of a new deployment.
@@ -57,7 +65,14 @@ func (i Init) Plan(ctx context.Context) (*InitPlan, error) {
 	d := &p.Deployment
 	d.Schema = contract.One
 	d.Fleet = cmp.Or(i.Fleet, d.Fleet)
+	p.PreviousBoxStore = d.Store
 	d.Store = cmp.Or(i.BoxStore, d.Store, i.Store.String())
+	if i.Door.Host != "" {
+		d.Store = i.Door.boxStore(i.Store)
+		if err := i.checkDoor(); err != nil {
+			return nil, err
+		}
+	}
 	d.Components = map[contract.Component]contract.Channel{layout.Box: DefaultChannel}
 	if _, err := store.Open(d.Store); err != nil {
 		return nil, fmt.Errorf("-box-store: %w", err)
@@ -70,6 +85,9 @@ func (i Init) Plan(ctx context.Context) (*InitPlan, error) {
 	}
 	if _, err := profile.NewHomeOf(i.Name); err != nil {
 		return nil, err
+	}
+	if i.StoreFolder != "" && !userfile.Exists(i.StoreFolder) {
+		return p, nil
 	}
 	return p, Unprepared(ctx, i.Store)
 }
@@ -91,9 +109,35 @@ func (i Init) checkFollow(ctx context.Context) error {
 	return err
 }
 
-// Commit makes what is missing: keys, home, trust document, and the first promotes. If it is interrupted, the request
-// can be made again. With an error the result still names the keys that were made.
-func (p *InitPlan) Commit(ctx context.Context, progress Progress) (result InitResult, err error) {
+// Commit makes what is missing: keys, home, trust document, the first promotes, and the door's certificate. If it is
+// interrupted, the request can be made again. With an error the result still names the keys that were made.
+func (p *InitPlan) Commit(ctx context.Context, progress Progress) (InitResult, error) {
+	if p.StoreFolder != "" {
+		if err := userfile.Disk.Mkdir(p.StoreFolder, 0o755); err != nil {
+			return InitResult{}, err
+		}
+	}
+	// Before the deployment file names the door: a home that then lacks the key takes it to be on another machine.
+	if err := p.makeAuthority(ctx); err != nil {
+		return InitResult{}, err
+	}
+	result, err := p.commitDeployment(ctx, progress)
+	if err != nil {
+		return result, err
+	}
+	if p.Door.Host != "" {
+		if err := (authority.Request{Home: result.Home, Host: p.Door.Host, Folder: p.DoorFiles}).Issue(ctx); err != nil {
+			return result, err
+		}
+		if err := announceAuthority(ctx, p.Store, result); err != nil {
+			return result, err
+		}
+	}
+	result.Authority, err = authority.For(result.Home, p.Deployment.Store)
+	return result, err
+}
+
+func (p *InitPlan) commitDeployment(ctx context.Context, progress Progress) (result InitResult, err error) {
 	if p.Home == nil {
 		result, err = p.create(ctx)
 	} else {
@@ -107,6 +151,7 @@ func (p *InitPlan) Commit(ctx context.Context, progress Progress) (result InitRe
 	if err != nil {
 		return result, err
 	}
+	result.Replaced = !s.Trust.Enrols(result.Home.Deployment.Enrolment)
 	first, err := p.Bootstrap.Plan(ctx, s)
 	result.Setup = first.Setup
 	result.HasPipeline = first.HasPipeline

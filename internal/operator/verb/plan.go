@@ -58,15 +58,15 @@ type Skip struct {
 }
 
 // A SkipCause says why nothing is promoted.
-type SkipCause int
+type SkipCause string
 
 // The causes.
 const (
-	Unchanged   SkipCause = iota + 1 // the channel has it already
-	TooYoung                         // the other channel has not had it for long enough
-	RolledBack                       // an operator has gone back from it
-	Unproven                         // no accepted box of the other channel is healthy on it
-	FailedThere                      // one has failed it, or its rollout is paused
+	Unchanged   SkipCause = "unchanged"    // the channel has it already
+	TooYoung    SkipCause = "too-young"    // the other channel has not had it for long enough
+	RolledBack  SkipCause = "rolled-back"  // an operator has gone back from it
+	Unproven    SkipCause = "unproven"     // no accepted box of the other channel is healthy on it
+	FailedThere SkipCause = "failed-there" // one has failed it, or its rollout is paused
 )
 
 func newPlan(s *repo.Snapshot, rollout Rollout) *Plan {

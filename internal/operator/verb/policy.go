@@ -36,23 +36,27 @@ var Policies = map[string]Policy{
 	"history":    {Role: viewer, Flags: flagsFor(viewer, "box", "channel", "json")},
 	"trust show": {Role: viewer, Flags: flagsFor(viewer, "json")},
 	"update": {Role: build, Upload: "file", Flags: merged(
-		flagsFor(build, "at", "channel", "from", "halt-after", "json", "min-age", "now", "plan", "platform", "spread",
-			"timeout", "version", "wait", "wait-json", "yes"),
+		flagsFor(build, "at", "channel", "from", "halt-after", "if-new", "json", "min-age", "now", "plan", "platform",
+			"spread", "timeout", "version", "wait", "wait-json", "yes"),
 		// These last longer than a promote, or undo what guards it.
 		flagsFor(owner, "bake", "expires", "replace", "strand", "waves"))},
 	"rollback": {Role: owner, Guards: "halt-after", Flags: merged(
 		flagsFor(build, "channel", "halt-after", "json", "now", "timeout", "wait", "wait-json", "yes"),
 		flagsFor(owner, "plan", "strand", "to", "with-data"))},
-	"pause":    {Role: build, Flags: merged(flagsFor(build, "channel", "json", "plan"), flagsFor(owner, "strand"))},
-	"continue": {Role: build, Flags: merged(flagsFor(build, "channel", "json", "plan"), flagsFor(owner, "now", "strand"))},
+	"pause": {Role: build, Flags: merged(flagsFor(build, "channel", "json", "plan", "yes"),
+		flagsFor(owner, "strand"))},
+	"continue": {Role: build, Flags: merged(flagsFor(build, "channel", "json", "plan", "yes"),
+		flagsFor(owner, "now", "strand"))},
 	"set": {Role: owner, Reads: []string{"box", "channel", "json"}, Flags: merged(
 		flagsFor(viewer, "box", "channel", "json"),
 		flagsFor(owner, "again", "at", "bake", "expires", "halt-after", "new", "now", "plan", "replace", "secret", "spread",
 			"strand", "timeout", "wait", "wait-json", "waves", "yes"))},
 	"refresh":      {Role: owner, Flags: flagsFor(owner, "channel", "expires", "json", "plan", "strand")},
-	"trust accept": {Role: owner, Flags: flagsFor(owner, "json", "plan")},
-	"token":        {Role: owner, Flags: flagsFor(owner, "allow", "deny", "fleet", "json", "only", "plan", "role")},
+	"trust accept": {Role: owner, Flags: flagsFor(owner, "fingerprint", "json", "plan")},
+	"invite":       {Role: owner, Flags: flagsFor(owner, "channel", "expires", "json", "plan", "timeout", "uses", "wait")},
 	"forget":       {Role: owner, Flags: flagsFor(owner, "json", "plan", "yes")},
+	"token": {Role: owner,
+		Flags: flagsFor(owner, "allow", "deny", "expires", "fleet", "json", "only", "plan", "role")},
 }
 
 // A Call is a verb as a user of a console has given it.

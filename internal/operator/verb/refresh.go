@@ -37,10 +37,9 @@ func (r Refresh) Plan(ctx context.Context, s *repo.Snapshot) (*RefreshPlan, erro
 	p := &RefreshPlan{Collects: r.Component == "" && r.Channel == "", request: r, snapshot: s}
 	withWaves, err := headsWithWaves(ctx, s)
 	withWaves = slices.DeleteFunc(withWaves, func(head repo.Head) bool { return !r.concerns(head.Target()) })
-	if err == nil {
-		p.Completes, err = finishedHeads(ctx, s, withWaves)
-	}
-	if err != nil { // it must not let pointers expire
+	var unjudged error
+	p.Completes, unjudged = finishedHeads(ctx, s, withWaves)
+	if err := errors.Join(err, unjudged); err != nil { // it must not let pointers expire
 		s.Notice(fmt.Sprintf("warning: can't tell which rollouts are complete: %s", err))
 	}
 	targets, err := r.targets(ctx, s, p.Completes)

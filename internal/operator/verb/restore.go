@@ -34,6 +34,7 @@ type RestorePlan struct {
 	LostSetups     []contract.Channel // of component box: each line and each secret has to be given again
 	LostTrust      []int              // earlier trust documents: a box that has yet to get one can't follow
 	LostTokens     bool               // boxes use a door, and the home has none of their tokens
+	LostBoxes      []contract.Label   // new ones: the home does not have the enrolment key that has to sign for them
 
 	request    Restore
 	snapshot   *repo.Snapshot
@@ -90,7 +91,13 @@ func (r Restore) Plan(ctx context.Context) (*RestorePlan, error) {
 	if err := p.planBoxes(ctx); err != nil {
 		return nil, err
 	}
+	if err := p.planInvitations(ctx); err != nil {
+		return nil, err
+	}
 	if err := p.planTokens(ctx, len(chain)+len(p.objects) > 0); err != nil {
+		return nil, err
+	}
+	if err := p.planActs(ctx); err != nil { // after the tokens: an old history is no reason to bring revoked ones back
 		return nil, err
 	}
 	// Last: other verbs refuse a store without the newest trust document, so nobody builds on half of a restore.

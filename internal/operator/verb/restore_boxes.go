@@ -3,7 +3,6 @@ package verb
 import (
 	"bytes"
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -75,42 +74,94 @@ func (p *RestorePlan) planEnrolments(ctx context.Context, accepted contract.Boxe
 	if err != nil {
 		return err
 	}
-	enrolmentKey := ed25519.NewKeyFromSeed(home.Deployment.Enrolment)
+	seed, err := home.EnrolmentSeed(p.snapshot.Trust)
+	replaced := errors.Is(err, profile.ErrEnrolmentReplaced)
+	if replaced {
+		seed = home.Deployment.Enrolment // good enough to keep the name of an accepted box taken
+	} else if err != nil {
+		return err
+	}
 	for label, keys := range boxes {
 		_, gone := forgotten[keys.Digest()]
 		if _, there := slices.BinarySearch(stored, contract.EnrolmentKey(label)); there || gone {
 			continue
 		}
-		enrolment := contract.Enrolment{Envelope: contract.One, Deployment: p.snapshot.Trust.Document.Deployment,
-			PromotedAt: contract.At(p.snapshot.Now()),
-			Payload:    contract.EnrolmentPayload{Schema: contract.One, Label: label, BoxKeys: keys}}
+		if _, isAccepted := accepted.Payload.Boxes[label]; replaced && !isAccepted {
+			p.LostBoxes = append(p.LostBoxes, label)
+			continue
+		}
 		p.enrolments = append(p.enrolments, restoredObject{key: contract.EnrolmentKey(label),
-			data: trust.Sign(contract.EnrolmentLadder, enrolment.Encode(), enrolmentKey).Encode()})
+			data: trust.SignEnrolment(seed, p.snapshot.Trust.Document.Deployment, label, keys, contract.At(p.snapshot.Now()))})
+	}
+	slices.Sort(p.LostBoxes)
+	return nil
+}
+
+// planInvitations plans their list, if the store has an older one than the home.
+func (p *RestorePlan) planInvitations(ctx context.Context) error {
+	kept, err := p.request.Home.Copy(contract.InvitationsKey)
+	own, untrusted := p.snapshot.Trust.Invitations(kept)
+	if err != nil || untrusted != nil {
+		return err
+	}
+	there, err := p.stored(ctx, contract.InvitationsKey, contract.MaxInvitationsSize)
+	if theirs, _ := p.snapshot.Trust.Invitations(there.Data); err == nil && own.PromotedAt.After(theirs.PromotedAt.Time) {
+		p.objects = append(p.objects, restoredObject{contract.InvitationsKey, kept, there.ETag})
+	}
+	return err
+}
+
+// planActs plans their list, if the home has all acts of the store's and more. If each lacks some, it takes a key to
+// merge them, as the next act does.
+func (p *RestorePlan) planActs(ctx context.Context) error {
+	kept, err := p.request.Home.Copy(contract.ActsKey)
+	own, untrusted := p.snapshot.Trust.Acts(kept)
+	if err != nil || untrusted != nil {
+		return err
+	}
+	there, err := p.stored(ctx, contract.ActsKey, contract.MaxActsSize)
+	theirs, untrusted := p.snapshot.Trust.Acts(there.Data)
+	if err == nil && !contract.IsUpgrade(untrusted) && own.Covers(theirs) && !theirs.Covers(own) {
+		p.objects = append(p.objects, restoredObject{contract.ActsKey, kept, there.ETag})
+	}
+	return err
+}
+
+// planTokens plans the tokens of the door.
+func (p *RestorePlan) planTokens(ctx context.Context, storeIsDamaged bool) error {
+	home := p.request.Home
+	if !slices.ContainsFunc(token.Objects, home.HasCopy) {
+		served, err := token.Served(ctx, p.request.Store)
+		if errors.Is(err, store.ErrDenied) { // see repo.KeepCopies
+			return nil
+		}
+		p.LostTokens = !served && strings.HasPrefix(home.Deployment.Store, "https://")
+		return err
+	}
+	for _, key := range token.Objects {
+		if err := p.planTokensIn(ctx, key, storeIsDamaged); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// planTokens plans the tokens of the door. The list of a store that lacks nothing else stays as it is: a token that is
-// not in it was revoked.
-func (p *RestorePlan) planTokens(ctx context.Context, storeIsDamaged bool) error {
-	theirs, etag, err := token.Read(ctx, p.request.Store, "")
-	if errors.Is(err, store.ErrDenied) && !p.request.Home.HasCopy(token.Key) { // see repo.KeepCopies
-		return nil
-	}
-	if err != nil || etag != "" && !storeIsDamaged {
+// planTokensIn leaves the object of a store alone that lacks nothing else: a token that is not in it was revoked.
+func (p *RestorePlan) planTokensIn(ctx context.Context, key string, storeIsDamaged bool) error {
+	kept, err := p.request.Home.Copy(key)
+	if kept == nil || err != nil {
 		return err
 	}
-	kept, err := p.request.Home.Copy(token.Key)
-	if kept == nil || err != nil {
-		p.LostTokens = etag == "" && strings.HasPrefix(p.request.Home.Deployment.Store, "https://")
+	theirs, etag, err := token.ReadObject(ctx, p.request.Store, key, "")
+	if err != nil || etag != "" && !storeIsDamaged {
 		return err
 	}
 	own, err := token.DecodeCopy(kept)
 	if err != nil {
-		return fmt.Errorf("this machine's copy of %q: %w", token.Key, err)
+		return fmt.Errorf("this machine's copy of %q: %w", key, err)
 	}
 	if merged := token.Merge(theirs, own).Encode(); !bytes.Equal(merged, theirs.Encode()) {
-		p.objects = append(p.objects, restoredObject{token.Key, merged, etag})
+		p.objects = append(p.objects, restoredObject{key, merged, etag})
 	}
 	return nil
 }

@@ -76,8 +76,8 @@ func (r Rollback) Plan(ctx context.Context, s *repo.Snapshot) (*Plan, error) {
 	case len(p.Steps) == 0:
 		return nil, outcome.Refuse(reason.NoArtifact, "there is nothing to go back to")
 	case r.WithData && !slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Data != nil }):
-		return nil, outcome.Usage("there is no data to put back: no manifest here has \"data\". Roll back without " +
-			"-with-data")
+		const plain = "there is no data to put back: no manifest here has \"data\""
+		return nil, outcome.Explain(outcome.Usage(plain+". Roll back without -with-data"), outcome.InputWithData, plain)
 	}
 	return p, nil
 }

@@ -84,8 +84,9 @@ func (scope SetupScope) Read(ctx context.Context, s *repo.Snapshot) (Setup, erro
 		return setup, err
 	}
 	if setup.Head.PromotedAt.IsZero() && !scope.New && !scope.Replace {
-		return setup, outcome.Usage("nothing is promoted on channel %s of component box. For a new kind of boxes, add -new. "+
+		err := outcome.Usage("nothing is promoted on channel %s of component box. For a new kind of boxes, add -new. "+
 			"If there was something, somebody has removed it from %s: find out who, and use -replace", channel, s.Store)
+		return setup, outcome.Explain(err, outcome.InputChannel, "there is no kind of boxes %q", channel)
 	}
 	return setup, nil
 }
@@ -101,8 +102,8 @@ func (scope SetupScope) channel(ctx context.Context, s *repo.Snapshot) (contract
 	follows := status.KindOf(rows, scope.Box)
 	switch {
 	case follows == "" && scope.Channel == "":
-		return "", outcome.Usage("%w. For a box that is yet to come, add -channel",
-			status.UnknownBox(string(scope.Box), rows))
+		return "", outcome.About(outcome.InputBox, outcome.Usage("%w. For a box that is yet to come, add -channel",
+			status.UnknownBox(string(scope.Box), rows)))
 	case scope.Channel != "" && scope.Channel != follows:
 		s.Notice(fmt.Sprintf("warning: no box %q follows channel %s", scope.Box, scope.Channel))
 	}
@@ -230,6 +231,18 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 		exposed = anyBox
 	}
 	unfinished := unfinishedParts(ctx, s, before)
+	carried := "some boxes have not taken the last change yet, and get it with this one"
+	if failed := stoppedOn(ctx, s, before.Head, p.rows); len(failed) > 0 {
+		carried = fmt.Sprintf("the last change has failed on %s. What this one does not undo of it is tried again",
+			status.Some(failed))
+		if set.Rollout.allAtOnce() && len(withParts(unfinished, p.parts)) > len(p.parts) {
+			err := outcome.Usage("the last change has failed on %s, and this one would bring it to all boxes at once. "+
+				"First run 'sluice rollback box -channel %s', or 'sluice continue box -channel %[2]s -now'",
+				status.Some(failed), channel)
+			return outcome.Explain(err, outcome.NoInput, "the last change has failed on %s, and this one would bring it to "+
+				"all boxes at once. First roll it back, or skip its waves", status.Some(failed))
+		}
+	}
 	if len(unfinished) > 0 {
 		p.parts = withParts(unfinished, p.parts)
 		p.carries = true
@@ -247,20 +260,32 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 		return err
 	}
 	if len(unfinished) > 0 {
-		step.Warnings = append(step.Warnings, "some boxes have not taken the last change yet, and get it with this one")
+		step.Warnings = append(step.Warnings, carried)
 	}
 	if !maps.EqualFunc(before.Lines, after, func(a, b contract.Section) bool {
 		return a[contract.GroupKey] == b[contract.GroupKey]
 	}) {
 		step.Warnings = append(step.Warnings, setups.GroupWarnings(after)...)
 	}
+	if joining := setups.Joining(before.Lines, after); len(joining) > 1 && len(p.parts) > 0 {
+		step.Warnings = append(step.Warnings, fmt.Sprintf("a group applies from the next promote on, so this one may "+
+			"restart %s at the same time. Form the group in a 'sluice set' of its own", status.Some(joining)))
+	}
 	step.Readers = readers
-	step.Changes = append(changes, "All of them then follow "+setups.Followed(after)+".")
+	step.Changes = append(changes, set.thenFollowed(after))
 	step.Warnings = slices.Concat(setups.UnreadableWarnings(p.Unreadable),
 		setups.UnacceptedWarnings(channel, after, p.rows),
 		forecast.Retries(ctx, s, channel, before.Lines, after, p.rows), step.Warnings)
 	// All boxes of the channel take a setup, so all of them are followed.
 	return p.checkGuard(forecast.Propose(ctx, s, before.Head, upload.Release, upload.ManifestVersion, p.rows))
+}
+
+// thenFollowed says what the boxes of the request follow with a setup.
+func (set Set) thenFollowed(setup contract.Setup) string {
+	if box := set.Scope.Box; box != "" {
+		return fmt.Sprintf("Then %s follows %s.", box, setups.Followed(contract.Setup{"": setup.For(box)}))
+	}
+	return "All of them then follow " + setups.Followed(setup) + "."
 }
 
 // affected returns the rows of the boxes on which the new setup does something. The others of its channel take it, too,

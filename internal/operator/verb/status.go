@@ -34,8 +34,10 @@ type StatusResult struct {
 	Streams  []status.Stream
 	PastDays int              // how far the streams go back
 	Rollouts []status.Rollout // of the promotes that have waves, or are paused
+	Unjudged error            // why some of them are missing
 	Advice   []string
 	Expiries []string
+	Tries    []string // of machines that have found their invitations used
 }
 
 // Read looks at the boxes.
@@ -53,17 +55,10 @@ func (request Status) Read(ctx context.Context, s *repo.Snapshot) (StatusResult,
 	}
 	result := StatusResult{Rows: rows, Advice: Advice(s, all, request.Remote),
 		Expiries: status.Expiries(rows, s.Trust, s.Now())}
-	for _, p := range (status.Survey{Rows: rows}).Pointers() {
-		if !status.HasRollout(*p) {
-			continue
-		}
-		if rollout, err := s.Rollout(ctx, *p, all); err != nil {
-			result.Advice = append(result.Advice, err.Error())
-		} else {
-			result.Rollouts = append(result.Rollouts, rollout)
-		}
-	}
+	result.Rollouts, result.Unjudged = s.Rollouts(ctx, rows, all)
 	result.Advice = append(result.Advice, groupAdvice(ctx, s, all)...)
+	result.Advice = append(result.Advice, arrivalAdvice(ctx, s)...)
+	result.Tries = TryWarnings(ctx, s)
 	if request.Suggest {
 		result.Advice = append(result.Advice, suggestWaves(s, all)...)
 	}
@@ -89,25 +84,20 @@ func (r StatusResult) Problem() error {
 		}
 	}
 	if needy+len(r.Expiries) == 0 {
-		return nil
+		return r.Unjudged
 	}
-	return fmt.Errorf("%d of %d rows need attention; %d documents have expired or expire soon", needy, len(r.Rows),
+	return fmt.Errorf("%d of %d rows need attention; documents that have expired or expire soon: %d", needy, len(r.Rows),
 		len(r.Expiries))
 }
 
 // Advice returns what the operator should do for the deployment itself, a line each. rows are
 // those of all its boxes. remote says that the files of this machine are not the reader's.
 func Advice(s *repo.Snapshot, rows []status.Row, remote bool) []string {
-	var out []string
+	out := kindAdvice(rows)
 	fresh := map[string]bool{}
 	for _, r := range rows {
 		if r.New {
 			fresh[r.Label] = true
-		}
-		if r.ChangedKind() {
-			out = append(out, fmt.Sprintf("%s follows channel %s of component box, and was accepted on %s: it can't read the "+
-				"secrets there. If that is right, run 'sluice trust accept %[1]s'", r.Label, r.Channel,
-				cmp.Or(r.AcceptedKind, "none")))
 		}
 	}
 	if len(rows) == 0 {
@@ -115,7 +105,8 @@ func Advice(s *repo.Snapshot, rows []status.Row, remote bool) []string {
 		if own := s.Home.File(); own != "" && !remote {
 			file = own
 		}
-		out = append(out, "No box has reported yet. On each box, run 'sluice enroll' with a copy of "+file)
+		out = append(out, "No box has reported yet. Run 'sluice invite LABEL' here, and 'sluice enroll' there. Or enroll it "+
+			"with a copy of "+file)
 	}
 	if len(fresh) > 0 {
 		out = append(out, fmt.Sprintf("Boxes that nobody has accepted yet: %d. If you know them, run 'sluice trust accept'",
@@ -129,6 +120,27 @@ func Advice(s *repo.Snapshot, rows []status.Row, remote bool) []string {
 			s.Home.Recovery()))
 	}
 	return out
+}
+
+// Upkeep is the advice for a reader who has the new boxes before their eyes, and none of this machine's files.
+func Upkeep(ctx context.Context, s *repo.Snapshot, rows []status.Row) []string {
+	advice := slices.Concat(kindAdvice(rows), groupAdvice(ctx, s, rows))
+	if warning := rotate.NoSpare(s.Trust.Document); warning != "" {
+		advice = append(advice, warning)
+	}
+	return advice
+}
+
+// kindAdvice names the boxes that are not of the kind any more as which they were accepted.
+func kindAdvice(rows []status.Row) (advice []string) {
+	for i := range rows {
+		if r := &rows[i]; r.ChangedKind() {
+			advice = append(advice, fmt.Sprintf("%s follows channel %s of component box, and was accepted on %s: it can't "+
+				"read the secrets there. If that is right, run 'sluice trust accept %[1]s'", r.Label, r.Channel,
+				cmp.Or(r.AcceptedKind, "none")))
+		}
+	}
+	return advice
 }
 
 // groupAdvice names the boxes whose place in a group is out of date.
@@ -202,8 +214,9 @@ func Survey(ctx context.Context, snapshot *repo.Snapshot) status.Survey {
 	if s.Err = cmp.Or(err, ctx.Err()); s.Err != nil { // a look that is cut short has rows, which can't be read
 		return s
 	}
-	if s.Rollouts, s.Err = snapshot.Rollouts(ctx, rows); s.Err != nil {
-		return s
+	if s.Rollouts, err = snapshot.Rollouts(ctx, rows, rows); err != nil { // what the boxes say is still worth telling
+		s.Unjudged = true
+		snapshot.Notice(fmt.Sprintf("warning: %s", err))
 	}
 	s.Trust = snapshot.Trust
 	return s.WithRows(rows)

@@ -3,6 +3,7 @@ package verb
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"sluice/internal/contract"
@@ -36,6 +37,7 @@ type SteerPlan struct {
 	Steps     []SteerStep
 	Unchanged []SteerStep // which are as the request wants them
 
+	action   SteerAction
 	snapshot *repo.Snapshot
 }
 
@@ -43,6 +45,7 @@ type SteerPlan struct {
 type SteerStep struct {
 	Rollout  status.Rollout   // as it is now
 	Waiting  []contract.Label // the boxes that have not begun
+	InGroups []status.Row     // of those among them that wait for another member of their group
 	Replaced []contract.Label // witnesses
 	Chosen   []contract.Label // in their place
 
@@ -52,6 +55,9 @@ type SteerStep struct {
 
 // Plan finds the rollouts.
 func (request Steer) Plan(ctx context.Context, s *repo.Snapshot) (*SteerPlan, error) {
+	if request.Action == SkipWaves && request.Component == "" { // it overrules failures, and can't be undone
+		return nil, outcome.Guide("-now is for one component: sluice continue COMPONENT -now")
+	}
 	heads, err := request.heads(ctx, s)
 	if err != nil {
 		return nil, err
@@ -60,15 +66,24 @@ func (request Steer) Plan(ctx context.Context, s *repo.Snapshot) (*SteerPlan, er
 	if err != nil {
 		return nil, err
 	}
-	p := &SteerPlan{snapshot: s}
+	p := &SteerPlan{action: request.Action, snapshot: s}
 	for _, head := range heads {
-		step := SteerStep{head: head, Waiting: waiting(head.Pointer, rows)}
-		concerns := len(step.Waiting) > 0 && (request.Action != SkipWaves || status.HasRollout(head.Pointer))
-		if request.Component == "" && !concerns && !head.Rollout().Paused() {
+		step := SteerStep{head: head}
+		for _, r := range waiting(head.Pointer, rows) {
+			step.Waiting = append(step.Waiting, contract.Label(r.Label))
+			if r.Code() == reason.Group {
+				step.InGroups = append(step.InGroups, r)
+			}
+		}
+		if request.Component == "" && !mayYetBegin(head.Pointer, rows) && !head.Rollout().Paused() {
 			continue
 		}
 		if step.Rollout, err = s.Rollout(ctx, head.Pointer, rows); err != nil {
-			return nil, err
+			if request.Action != Pause { // which needs no evidence
+				return nil, err
+			}
+			s.Notice(fmt.Sprintf("warning: %s", err))
+			step.Rollout = status.RolloutOf(head.Pointer, nil, rows, s.Now())
 		}
 		changes, err := request.revise(ctx, s, &step, rows)
 		if err == nil && changes {
@@ -81,6 +96,10 @@ func (request Steer) Plan(ctx context.Context, s *repo.Snapshot) (*SteerPlan, er
 			next := contract.Pointer{Payload: contract.PointerPayload{Rollout: &contract.Rollout{}}}
 			if warning := olderCommands(head, next); warning != "" {
 				s.Notice("warning: " + warning)
+			}
+			if s.Delegated(head) && !s.Scope.NoSetups {
+				s.Notice(fmt.Sprintf("warning: %s was promoted with a key that is only for it. With your signature it stays "+
+					"when that key is removed. If you doubt it, roll it back", status.ReleaseName(head.Pointer)))
 			}
 			p.Steps = append(p.Steps, step)
 		default:
@@ -105,20 +124,32 @@ func (request Steer) heads(ctx context.Context, s *repo.Snapshot) ([]repo.Head, 
 	}
 	targets = slices.DeleteFunc(targets, func(t contract.Target) bool { return t.Channel != request.Channel })
 	if len(targets) == 0 {
-		return nil, outcome.Refuse(reason.NoArtifact, "nothing was ever promoted on channel %s", request.Channel)
+		return nil, outcome.About(outcome.InputChannel,
+			outcome.Refuse(reason.NoArtifact, "nothing was ever promoted on channel %s", request.Channel))
 	}
 	heads, errs := s.Heads(ctx, targets...)
 	return heads, errors.Join(errs...)
 }
 
-// waiting returns the boxes that have not begun with a promote.
-func waiting(p contract.Pointer, rows []status.Row) (labels []contract.Label) {
+// waiting returns the rows of the boxes that have not begun with a promote.
+func waiting(p contract.Pointer, rows []status.Row) (found []status.Row) {
 	for r, verdict := range status.Verdicts(rows, p, nil) {
-		if r.Running != r.Target && verdict.Progress != status.Failed && r.State != status.Rolling {
-			labels = append(labels, contract.Label(r.Label))
+		if r.Running != r.Target && verdict.Progress != status.Failed && !r.Restarts() {
+			found = append(found, r)
 		}
 	}
-	return labels
+	return found
+}
+
+// mayYetBegin reports whether a box could still begin with a promote. One that rolls may be busy with an earlier one,
+// and one whose heartbeat can't be read may follow anything.
+func mayYetBegin(p contract.Pointer, rows []status.Row) bool {
+	for r, verdict := range status.Verdicts(rows, p, nil) {
+		if r.Running != r.Target && verdict.Progress != status.Failed {
+			return true
+		}
+	}
+	return slices.ContainsFunc(rows, func(r status.Row) bool { return r.Component == "" && !r.New })
 }
 
 // revise sets the revision of a step, and reports whether it changes anything.
@@ -132,14 +163,15 @@ func (request Steer) revise(ctx context.Context, s *repo.Snapshot, step *SteerSt
 	})
 	switch {
 	case pause:
-		return !head.Rollout().Paused() && len(step.Waiting) > 0, nil
+		return !head.Rollout().Paused() && mayYetBegin(head.Pointer, rows), nil
 	case request.Action == SkipWaves:
 		step.revision.Open = true
 		step.revision.Now = true
 		return paused || status.HasRollout(head.Pointer) || !head.Payload.Urgent && len(step.Waiting) > 0, nil
 	case step.Rollout.State == status.RolloutStopped:
-		return false, outcome.Usage("%s is %s. Roll it back, or promote a fix. To give it to all boxes regardless, add -now",
+		plain := fmt.Sprintf("%s is %s. Roll it back, or promote a fix. To give it to all boxes regardless",
 			status.ReleaseName(head.Pointer), step.Rollout.Describe(s.Now()))
+		return false, outcome.Explain(outcome.Usage("%s, add -now", plain), outcome.NoInput, "%s, skip its waves", plain)
 	}
 	silent := step.Rollout.Mute
 	if !paused { // so the operator has waited for long enough
@@ -160,8 +192,10 @@ func (request Steer) revise(ctx context.Context, s *repo.Snapshot, step *SteerSt
 		}
 	}
 	if len(replaced[step.Rollout.Wave-1].Witnesses) == 0 {
-		return false, outcome.Config("no other box can be a witness in wave %d of %s. To skip the waves, add -now",
-			step.Rollout.Wave, status.ReleaseName(head.Pointer))
+		plain := fmt.Sprintf("no other box can be a witness in wave %d of %s", step.Rollout.Wave,
+			status.ReleaseName(head.Pointer))
+		return false, outcome.Explain(outcome.Config("%s. To skip the waves, add -now", plain), outcome.NoInput,
+			"%s. You can skip its waves", plain)
 	}
 	return true, nil
 }
@@ -181,6 +215,7 @@ func unaware(rollout status.Rollout, rows []status.Row) (labels []contract.Label
 // Commit signs the pointers, and returns the steps that it has taken. If one fails, the others are still signed.
 func (p *SteerPlan) Commit(ctx context.Context) (taken []SteerStep, _ error) {
 	var errs []error
+	var acts []contract.Act
 	for _, step := range p.Steps {
 		finishing, end := finishingContext(ctx, NoProgress{})
 		head, err := p.snapshot.Revise(finishing, step.head, step.revision)
@@ -188,7 +223,17 @@ func (p *SteerPlan) Commit(ctx context.Context) (taken []SteerStep, _ error) {
 		errs = append(errs, err)
 		if head.Component != "" {
 			taken = append(taken, step)
+			acts = append(acts, rolloutAct(steerActs[p.action], head))
 		}
 	}
+	p.snapshot.Record(ctx, acts...)
 	return taken, errors.Join(errs...)
+}
+
+var steerActs = map[SteerAction]contract.ActKind{Pause: contract.ActPaused, Continue: contract.ActContinued,
+	SkipWaves: contract.ActHurried}
+
+func rolloutAct(kind contract.ActKind, head repo.Head) contract.Act {
+	return contract.Act{Kind: kind, Component: head.Component, Channel: head.Channel,
+		Version: head.Payload.Current.Version}
 }

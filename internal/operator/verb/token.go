@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/internal/config"
 	"sluice/internal/contract"
 	"sluice/internal/operator/profile"
 	"sluice/internal/operator/repo"
@@ -24,6 +25,7 @@ type Token struct {
 	Deny, Allow bool              // the box's token and client certificates, and only the latter
 	Role        contract.Role     // "": it is for a box
 	Only        []contract.Target // what a build server may promote
+	Life        *time.Duration    // of the token of a user; nil: userTokenLife
 	Caller      contract.Label    // who asks through a console; "" on its own machine
 }
 
@@ -42,6 +44,9 @@ const (
 type TokenPlan struct {
 	Token
 	Action TokenAction
+	// History records the act, with its keys and under the name of its actor. Without it, tokens are made all the same.
+	History *repo.Repo
+	Renews  bool // it is for the caller, whose other tokens stay valid
 
 	store store.Store   // that has the hashes
 	home  *profile.Home // that keeps a copy of those of boxes; may be nil
@@ -53,7 +58,7 @@ type TokenResult struct {
 	Until  contract.Time // zero: it does not end
 }
 
-// userTokenLife is how long the token of a person or a build server is valid.
+// userTokenLife is how long the token of a person or a build server is valid, unless the request says.
 const userTokenLife = 30 * 24 * time.Hour
 
 // Check returns what is wrong with the request, without looking at the store.
@@ -66,17 +71,44 @@ func (t Token) Check() error {
 			"sluice forget %s", t.Label)
 	case len(t.Only) > 0 && t.Role != contract.RoleBuild:
 		return outcome.Usage("-only is for a build server: add -role build")
+	case t.Life != nil && t.Role == "":
+		return outcome.Usage("-expires is for a person or a build server: add -role. The token of a box does not end")
+	case t.Life != nil && *t.Life <= 0:
+		return outcome.Usage("-expires must be more than 0, as in 90d: the token of a person or a build server always ends")
 	}
 	return nil
 }
 
 // PlanForUser plans a request that has a role.
-func (t Token) PlanForUser(h *profile.Home) (*TokenPlan, error) {
-	if err := cmp.Or(t.Check(), checkNotSelf(t.Caller, t.Label)); err != nil {
+func (t Token) PlanForUser(ctx context.Context, h *profile.Home) (*TokenPlan, error) {
+	if err := t.Check(); err != nil {
 		return nil, err
 	}
+	user, err := findUser(ctx, h, t.Label)
+	if err != nil {
+		return nil, err
+	}
+	renews := t.Caller == t.Label
+	switch {
+	case token.IsAddressName(t.Label) && hasRoleRules(h), user != nil && token.ByProvider(*user):
+		return nil, outcome.About(outcome.InputName,
+			outcome.Usage(`names such as %s are for those who use single sign-on: choose one without ".at."`, t.Label))
+	case renews && user != nil && user.Role != t.Role:
+		return nil, outcome.Guide("you are %s, and a token for yourself keeps that role: sluice token %s -role %[1]s",
+			user.Role, t.Label)
+	}
 	users, err := h.ConsoleTokens()
-	return &TokenPlan{Token: t, Action: TokenForUser, store: users}, err
+	return &TokenPlan{Token: t, Action: TokenForUser, Renews: renews, store: users}, err
+}
+
+// hasRoleRules reports whether a deployment gives roles by single sign-on.
+func hasRoleRules(h *profile.Home) bool {
+	for _, key := range config.RoleKeys {
+		if h.Settings[key] != "" {
+			return true
+		}
+	}
+	return false
 }
 
 // PlanForBox plans a request without a role. The tokens of boxes are not signed, so h may be nil.
@@ -118,9 +150,7 @@ func (t Token) checkNoUser(ctx context.Context, h *profile.Home, s store.Store) 
 func (p *TokenPlan) Commit(ctx context.Context, now time.Time) (result TokenResult, err error) {
 	switch p.Action {
 	case TokenForUser:
-		result.Until = contract.At(now.Add(userTokenLife))
-		result.Secret, err = token.MakeFor(ctx, p.store, contract.Token{Label: p.Label, Role: p.Role, Only: p.Only,
-			By: p.Caller, At: contract.At(now), Until: result.Until})
+		result, err = p.makeForUser(ctx, now)
 	case TokenForBox:
 		result.Secret, err = token.Make(ctx, p.store, p.Label, string(p.Fleet), now)
 	case DenyBox:
@@ -133,8 +163,38 @@ func (p *TokenPlan) Commit(ctx context.Context, now time.Time) (result TokenResu
 	}
 	if err == nil {
 		KeepTokens(ctx, p.home, p.store)
+		p.record(ctx)
 	}
 	return result, err
+}
+
+var tokenActs = map[TokenAction]contract.ActKind{TokenForBox: contract.ActBoxToken, TokenForUser: contract.ActUserLetIn,
+	DenyBox: contract.ActBoxDenied, AllowBox: contract.ActBoxAllowed}
+
+func (p *TokenPlan) record(ctx context.Context) {
+	if p.History != nil {
+		p.History.Record(ctx, contract.Act{Kind: tokenActs[p.Action], Names: []contract.Label{p.Label}, Role: p.Role,
+			Only: p.Only})
+	}
+}
+
+// Lifetime returns how long a user's token is to be valid.
+func (t Token) Lifetime() time.Duration {
+	if t.Life != nil {
+		return *t.Life
+	}
+	return userTokenLife
+}
+
+func (p *TokenPlan) makeForUser(ctx context.Context, now time.Time) (TokenResult, error) {
+	write := token.MakeFor
+	if p.Renews {
+		write = token.Renew
+	}
+	until := contract.At(now.Add(p.Lifetime()))
+	secret, err := write(ctx, p.store, contract.Token{Label: p.Label, Role: p.Role, Only: p.Only, By: p.Caller,
+		At: contract.At(now), Until: until})
+	return TokenResult{Secret: secret, Until: until}, err
 }
 
 // KeepTokens copies the tokens of boxes to a home, which may be nil, for a restore. It does not if the store is not
@@ -148,7 +208,8 @@ func KeepTokens(ctx context.Context, h *profile.Home, s store.Store) {
 	}
 }
 
-// Users returns the tokens of the people and build servers that may use the console, by name.
+// Users returns the tokens of the people and build servers that may use the console, by name. Whoever has
+// renewed has several, of which the last to end comes first. For some, token.ByProvider holds.
 func Users(ctx context.Context, h *profile.Home) ([]contract.Token, error) {
 	users, err := h.ConsoleTokens()
 	if err != nil {
@@ -156,7 +217,7 @@ func Users(ctx context.Context, h *profile.Home) ([]contract.Token, error) {
 	}
 	tokens, _, err := token.Read(ctx, users, "")
 	return slices.SortedFunc(maps.Values(tokens.Tokens), func(a, b contract.Token) int {
-		return cmp.Compare(a.Label, b.Label)
+		return cmp.Or(cmp.Compare(a.Label, b.Label), b.Until.Compare(a.Until.Time))
 	}), err
 }
 
@@ -177,6 +238,6 @@ func checkNotSelf(caller, label contract.Label) error {
 	if caller != label {
 		return nil
 	}
-	return errors.New("your own token would end at once, and you could not go on: another owner must do this, or you on " +
-		"the console's machine")
+	return outcome.About(outcome.InputName, errors.New("your own token would end at once, and you could not go on: "+
+		"another owner must do this, or you on the console's machine"))
 }

@@ -70,9 +70,9 @@ func (u Update) Plan(ctx context.Context, s *repo.Snapshot, progress Progress) (
 			return nil, err
 		}
 		step.Warnings = append(releaseWarnings(upload, heads[0], heads[1], errs[1]), step.Warnings...)
-		if step.Source = p.source; p.source != nil && len(p.source.Failed) > 0 {
-			step.Warnings = append(step.Warnings, failedOn(upload.Component, upload.Release.Version, *p.source))
-		}
+		step.Source = p.source
+		step.Warnings = slices.Concat(p.olderWarnings(ctx, upload.Release, heads[0]), step.Warnings,
+			p.failedElsewhere(target, upload.Release.Version))
 	}
 	return p, p.checkGuard(p.Proposals()...)
 }
@@ -84,14 +84,21 @@ func releaseWarnings(upload repo.Upload, head, canary repo.Head, canaryErr error
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 	version := upload.Release.Version
 	what := fmt.Sprintf("%s %s", upload.Component, version)
-	if canaryErr != nil { // only this depends on it
+	switch {
+	case canaryErr != nil: // only this depends on it
 		warn("can't tell whether %s was on channel %s: %s", what, CanaryChannel, canaryErr)
-	} else if !canary.PromotedAt.IsZero() && !canary.Had(version) && head.Channel != CanaryChannel {
+	case canary.PromotedAt.IsZero(), head.Channel == CanaryChannel:
+	case canary.WentBack(version):
+		warn("%s was rolled back on channel %s", what, CanaryChannel)
+	case canary.Had(version):
+	case !canary.Audited(version):
 		warn("%s was never on channel %s", what, CanaryChannel)
+	case len(canary.Payload.History) < contract.MaxHistory: // otherwise it may only be old
+		warn("%s was given up on channel %s: see 'sluice history %s'", what, CanaryChannel, upload.Component)
 	}
 	for _, platform := range slices.Sorted(maps.Keys(head.Payload.Current.Artifacts)) {
 		if _, there := upload.Release.For(platform); !there && platform != contract.Any {
-			warn("channel %s has a bundle for %s now, and then has none. To keep it, give -file for each platform",
+			warn("channel %s has a bundle for %s now, and then has none. To keep it, give a bundle for each platform",
 				head.Channel, platform)
 		}
 	}

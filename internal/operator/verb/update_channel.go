@@ -2,6 +2,7 @@ package verb
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -83,7 +84,12 @@ func (from OtherChannel) head(ctx context.Context, s *repo.Snapshot, u Update) (
 	case err != nil:
 		return head, err
 	case head.PromotedAt.IsZero():
-		return head, s.NotPromoted(ctx, target)
+		err := s.NotPromoted(ctx, target)
+		var unknown *outcome.Explained
+		if errors.As(err, &unknown) && unknown.Input == outcome.InputChannel {
+			unknown.Input = outcome.InputFrom
+		}
+		return head, err
 	}
 	// An attacker who can write to the store may replay what was withdrawn.
 	return head, trust.Expired(target, head.Payload.ExpiresAt, contract.At(s.Now()))

@@ -42,7 +42,7 @@ func (r Rollout) policy(head repo.Head, deployment contract.DeploymentID) (use c
 	case deployment.HasWaves():
 		from = byDefault
 	}
-	if r.Waves == nil && r.Guard.HaltAfter > 0 && (waves.IsDefault(use) || len(use.Waves) == 0) {
+	if r.Waves == nil && r.Guard.HaltAfter > 0 && (!chosen(keep, deployment) || len(use.Waves) == 0) {
 		use = waves.HaltPolicy(r.Guard.HaltAfter)
 		if r.Bake != nil {
 			use.Bake = contract.Duration(*r.Bake)
@@ -67,6 +67,11 @@ func (r Rollout) policy(head repo.Head, deployment contract.DeploymentID) (use c
 	return use, from, keep
 }
 
+// chosen reports whether an operator has asked for the policy of a pointer. A new deployment signs its default, too.
+func chosen(policy *contract.WavePolicy, deployment contract.DeploymentID) bool {
+	return policy != nil && !(deployment.HasWaves() && waves.IsDefault(*policy))
+}
+
 func (r Rollout) allAtOnce() bool { return r.Urgent || r.Spread != nil && *r.Spread == 0 }
 
 // A wavePlanner adds waves to one step.
@@ -85,8 +90,13 @@ func (p *Plan) addWaves(ctx context.Context, step *Step, exposed func(*status.Ro
 	w.policy, w.from, step.Policy = p.Rollout.policy(step.head, p.snapshot.Trust.Document.Deployment)
 	if len(step.head.Rollout().Waves) > 0 {
 		before, err := p.snapshot.Rollout(ctx, step.head.Pointer, p.rows)
-		step.unproven = err == nil && (before.Wave < before.Waves || before.State == status.RolloutStopped) &&
-			!status.RanBefore(step.head.Pointer, p.rows)
+		if err != nil {
+			w.warn("%s", err)
+		}
+		step.unproven = unproven(step.head.Pointer, before, err, p.rows)
+		if before.State == status.RolloutStopped && step.From == step.To {
+			w.warn("%s has failed on %s, and is tried again", status.ReleaseName(step.head.Pointer), status.Some(before.Failed))
+		}
 		w.mute = slices.Concat(before.Mute, unanswered(before))
 	}
 	if step.head.Rollout().Paused() {
@@ -106,6 +116,23 @@ func (p *Plan) addWaves(ctx context.Context, step *Step, exposed func(*status.Ro
 		return fmt.Errorf("can't choose witnesses: %w. %s", p.rowsErr, withoutWaves)
 	}
 	return w.plan(ctx)
+}
+
+// unproven reports whether the current release of a pointer has yet to pass its waves. unknown is why its rollout can't
+// be read. The waves of a promote that repeats what half of the boxes run decide nothing: one box that fails them must
+// not push a rollback past that release.
+func unproven(p contract.Pointer, rollout status.Rollout, unknown error, rows []status.Row) bool {
+	if unknown != nil {
+		return !status.HalfRun(p, rows)
+	}
+	promotes := 0
+	for _, entry := range p.Payload.Audit {
+		if entry.To == string(p.Payload.Current.Version) {
+			promotes++
+		}
+	}
+	passed := rollout.Wave == rollout.Waves && rollout.State != status.RolloutStopped
+	return !passed && !(promotes > 1 && status.HalfRun(p, rows))
 }
 
 const withoutWaves = "To promote without waves, add -spread 0s"
@@ -131,7 +158,7 @@ func (p *Plan) checkReaders(ctx context.Context, step *Step) error {
 // olderCommands warns if released commands can read a pointer, and not the next.
 func olderCommands(head repo.Head, next contract.Pointer) string {
 	isNew := func(p contract.Pointer) bool { return p.Payload.Policy != nil || p.Payload.Rollout != nil }
-	if head.PromotedAt.IsZero() || isNew(head.Pointer) || !isNew(next) {
+	if head.PromotedAt.IsZero() || head.Deployment.HasWaves() || isNew(head.Pointer) || !isNew(next) {
 		return ""
 	}
 	return fmt.Sprintf("with this, older releases of the command can't read the pointer of %s on %s. Upgrade each that "+
@@ -145,7 +172,8 @@ func (w wavePlanner) plan(ctx context.Context) error {
 	if w.step.From != "" {
 		boxes += lost
 	}
-	if waves.IsDefault(w.policy) && w.from != typed && w.from != byHalt && boxes < waves.DefaultFrom {
+	isDefault := waves.IsDefault(w.policy) && !chosen(w.step.Policy, w.snapshot.Trust.Document.Deployment)
+	if isDefault && w.from != typed && w.from != byHalt && boxes < waves.DefaultFrom {
 		return nil
 	}
 	choice := forecast.Choice{Head: w.step.head, Version: w.step.To, Seed: w.At, Mute: w.mute, Rows: w.rows}
@@ -156,12 +184,7 @@ func (w wavePlanner) plan(ctx context.Context) error {
 	if stop, err := w.checkUnable(unable, boxes); stop || err != nil {
 		return err
 	}
-	request := waves.Request{Sizes: w.policy.Waves, Boxes: boxes, Candidates: candidates,
-		StopAfter: w.Rollout.Guard.HaltAfter, Spread: w.step.Spread}
-	if w.from != typed && slices.Equal(w.policy.Waves, waves.HaltPolicy(request.StopAfter).Waves) {
-		request.Least = request.StopAfter // a smaller wave would stop, and be halted, after fewer failures
-	}
-	all, sizes := request.Plan()
+	all, sizes := w.request(boxes, candidates).Plan()
 	if len(all) == 0 {
 		return w.explainNoWaves(boxes, len(candidates))
 	}
@@ -175,6 +198,24 @@ func (w wavePlanner) plan(ctx context.Context) error {
 	}
 	w.warnOfReserves(candidates)
 	return w.checkLength(len(all))
+}
+
+// request asks for the waves of the policy.
+func (w wavePlanner) request(boxes int, candidates []waves.Candidate) waves.Request {
+	haltAfter := w.Rollout.Guard.HaltAfter
+	request := waves.Request{Sizes: w.policy.Waves, Boxes: boxes, Candidates: candidates, StopAfter: haltAfter,
+		Spread: w.step.Spread}
+	if w.from == typed || !slices.Equal(w.policy.Waves, waves.HaltPolicy(haltAfter).Waves) {
+		return request
+	}
+	_, unguarded, _ := Rollout{}.policy(w.step.head, w.snapshot.Trust.Document.Deployment)
+	if haltAfter >= boxes && boxes >= waves.DefaultFrom && unguarded != noWaves {
+		// Its first wave would have all boxes. A guard must not take away the waves that the promote has without it.
+		request.Sizes = waves.DefaultPolicy().Waves
+	} else {
+		request.Least = haltAfter // a smaller wave would stop, and be halted, after fewer failures
+	}
+	return request
 }
 
 // followers returns the accepted boxes that have something to lose by the promote, the boxes that could not wait for

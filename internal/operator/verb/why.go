@@ -40,7 +40,8 @@ func StatusOf(ctx context.Context, s *repo.Snapshot, name string) ([]status.Row,
 }
 
 // Logs returns what the services that failed on a box logged last; "" if there is nothing. Only
-// the keys that could sign pointers when the box published it can read it.
+// the keys that could sign pointers when the box published it can read it. It is one text for all components, so it is
+// not for somebody who may read the logs of only some.
 func Logs(ctx context.Context, s *repo.Snapshot, label contract.Label) (string, error) {
 	object, err := s.Store.Get(ctx, contract.LogsKey(label), contract.MaxReport, "")
 	if store.IsNotExist(err) {
@@ -48,6 +49,9 @@ func Logs(ctx context.Context, s *repo.Snapshot, label contract.Label) (string, 
 	}
 	if err != nil {
 		return "", err
+	}
+	if !s.Scope.ReadsAllLogs() {
+		return "", outcome.Config("the whole log of a box is for owners, which %s is not", s.Actor)
 	}
 	known, err := s.Roster(ctx)
 	if err != nil {

@@ -2,6 +2,7 @@ package verb
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 	"sluice/internal/layout"
 	"sluice/internal/operator/forecast"
 	"sluice/internal/operator/repo"
+	"sluice/internal/outcome"
 	"sluice/internal/reason"
 	"sluice/internal/status"
 	"sluice/internal/waves"
@@ -59,10 +61,12 @@ func finished(p contract.Pointer, rollout status.Rollout, rows []status.Row) boo
 	return true
 }
 
-// headsWithWaves returns those of all pointers whose rollouts are not complete. One that can't be read is left out.
+// headsWithWaves returns those of all pointers whose rollouts are not complete. One that is not trusted is left out:
+// boxes don't follow it either.
 func headsWithWaves(ctx context.Context, s *repo.Snapshot) ([]repo.Head, error) {
 	targets, err := s.Targets(ctx)
-	heads, _ := s.Heads(ctx, targets...)
+	heads, errs := s.Heads(ctx, targets...)
+	err = errors.Join(append(slices.DeleteFunc(errs, outcome.IsRefused), err)...)
 	return slices.DeleteFunc(heads, func(head repo.Head) bool { return len(head.Rollout().Waves) == 0 }), err
 }
 
@@ -85,6 +89,12 @@ func finishedHeads(ctx context.Context, s *repo.Snapshot, heads []repo.Head) (do
 		}
 	}
 	return done, nil
+}
+
+// stoppedBy returns the rollouts that a witness has stopped, as far as they can be read.
+func stoppedBy(ctx context.Context, s *repo.Snapshot, label contract.Label, rows []status.Row) []status.Rollout {
+	all, _ := s.Rollouts(ctx, rows, rows)
+	return slices.DeleteFunc(all, func(rollout status.Rollout) bool { return !rollout.StoppedBy(label) })
 }
 
 // dismissWitness signs again the pointers that name a box as a witness. It reports whether none does any more.
@@ -112,7 +122,9 @@ func dismissWitness(ctx context.Context, s *repo.Snapshot, label contract.Label)
 			return false, err
 		}
 		if revision.Pause != nil {
-			s.Notice(fmt.Sprintf("%s had failed on %s, so its rollout is paused now. To go on: sluice continue %s -channel %s",
+			s.Record(ctx, rolloutAct(contract.ActPaused, head))
+			s.Notice(fmt.Sprintf("%s had failed on %s, so its rollout is paused now. To go back: sluice rollback %s "+
+				"-channel %s. To try it on another box: sluice continue %[3]s -channel %[4]s",
 				status.ReleaseName(head.Pointer), label, head.Component, head.Channel))
 		}
 	}
@@ -130,9 +142,10 @@ func withoutWitness(ctx context.Context, s *repo.Snapshot, head repo.Head, label
 		return repo.Revision{Open: true}, err
 	}
 	var revision repo.Revision
-	if rollout.State == status.RolloutStopped && slices.Contains(rollout.Failed, label) {
+	if rollout.StoppedBy(label) {
 		pause := true // forgetting a box must not let a bad promote go on
 		revision.Pause = &pause
+		revision.Failed = label
 	}
 	revision.Waves, err = replaceWitnesses(ctx, s, head, rollout, []contract.Label{label}, rows)
 	return revision, err

@@ -3,13 +3,13 @@ package console
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"io"
 	"net/http"
 	"strconv"
 	"time"
 
 	"sluice/internal/consoleapi"
+	"sluice/internal/contract"
 )
 
 // This file answers what the command asks for on a user's machine: docs/contracts.md has the protocol.
@@ -17,7 +17,8 @@ import (
 // order runs a command, if the command says that the user may.
 func (c *Console) order(w http.ResponseWriter, r *http.Request, who visitor) error {
 	var o consoleapi.Order
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxOrder)).Decode(&o); err != nil {
+	data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxOrder))
+	if err != nil || contract.DecodeLenient(data, &o) != nil {
 		return refuse(http.StatusBadRequest, "this is no command")
 	}
 	id, err := c.run(r.Context(), who, o)
@@ -30,14 +31,11 @@ func (c *Console) order(w http.ResponseWriter, r *http.Request, who visitor) err
 
 // job returns somebody's job.
 func (c *Console) job(r *http.Request, who visitor) (*job, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	j := c.jobs[cmp.Or(r.PathValue("id"), r.URL.Query().Get("id"))]
-	if j == nil || j.who.Label != who.Label || j.who.fleet != who.fleet {
+	j := c.ownJob(who, cmp.Or(r.PathValue("id"), r.URL.Query().Get("id")))
+	if j == nil || j.change != nil {
 		return nil, refuse(http.StatusNotFound, "this command is not known any more: it has ended long ago, or the console "+
 			"was restarted. 'History' shows whether it has promoted something")
 	}
-	j.seen = time.Now()
 	return j, nil
 }
 

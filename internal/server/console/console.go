@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -22,10 +23,14 @@ import (
 
 	"sluice/internal/consoleapi"
 	"sluice/internal/contract"
+	"sluice/internal/operator/repo"
 	"sluice/internal/outcome"
 	"sluice/internal/server/serve"
+	"sluice/internal/server/signon"
 	"sluice/internal/store"
 	"sluice/internal/token"
+	"sluice/internal/ui/change"
+	"sluice/internal/ui/fleet"
 )
 
 // Limits.
@@ -43,9 +48,13 @@ type Console struct {
 	Command   string                                  // path of the operator's command
 	Fleets    func() ([]string, error)                // the deployments on this machine
 	People    func(fleet string) (store.Store, error) // has the tokens of a deployment's people; nil: there is no such
-	Folder    string                                  // has uploads and what commands write, in a folder of their own
+	Open      func(fleet string) (*repo.Repo, error)  // opens a deployment for reading
+	Folder    string                                  // has folders of their own for uploads and for sessions
 	MaxUpload int64                                   // bytes
 	Log       *slog.Logger
+
+	Provider *signon.Provider                         // nil without single sign-on
+	Rules    func(fleet string) (signon.Rules, error) // for those who come from Provider
 
 	closing   context.Context // ends when the server stops
 	metrics   *metrics
@@ -57,8 +66,9 @@ type Console struct {
 	mu        sync.Mutex
 	jobs      map[string]*job
 	uploads   map[string]*upload
-	sessions  map[contract.Digest]session
+	sessions  *sessionStore
 	windows   map[string]*window
+	observers map[string]*fleet.Observer
 	looking   chan struct{}  // has a place for each look at the same time
 	taken     map[string]int // places, by whose they are and what for
 }
@@ -68,6 +78,9 @@ type visitor struct {
 	contract.Token
 	fleet string
 	hash  contract.Digest // of the token
+
+	browser contract.Digest // where their session is; "" if they have shown a token
+	marks   signon.Marks    // only after single sign-on
 }
 
 // A route is something to ask for.
@@ -79,7 +92,7 @@ type route struct {
 }
 
 // routes are all that there is to ask for.
-var routes = []route{
+var routes = slices.Concat(readRoutes, changeRoutes, viewRoutes, signInRoutes, []route{
 	// What the command asks for on somebody's machine.
 	{"GET /{fleet}/me", contract.RoleViewer, false, (*Console).me},
 	{"POST /{fleet}/uploads", contract.RoleBuild, false, (*Console).receive},
@@ -95,23 +108,27 @@ var routes = []route{
 	{"GET /live.js", "", true, (*Console).asset},
 	{"GET /icon.svg", "", true, (*Console).asset},
 	{"GET /{fleet}", "", true, (*Console).slash},
-	{"GET /{fleet}/{$}", contract.RoleViewer, true, (*Console).getPage},
-	{"GET /{fleet}/{verb}", contract.RoleViewer, true, (*Console).getPage},
+	{"GET /{fleet}/changes/{id}", contract.RoleBuild, true, (*Console).getChange},
+	{"POST /{fleet}/changes/{id}", contract.RoleBuild, true, (*Console).postDecision},
 	{"GET /{fleet}/run", contract.RoleBuild, true, (*Console).getRun},
 	{"POST /{fleet}/run", contract.RoleBuild, true, (*Console).postRun},
 	{"GET /{fleet}/job", contract.RoleViewer, true, (*Console).getJob},
 	{"POST /{fleet}/job", contract.RoleViewer, true, (*Console).postAnswer},
-}
+})
 
 // Run makes the console ready, until ctx ends. Then it stops its commands, and wait returns when they have ended.
 func (c *Console) Run(ctx context.Context) (wait func(), err error) {
 	closing, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	context.AfterFunc(ctx, func() { stop(errClosing) })
 	c.closing, c.jobs, c.uploads = closing, map[string]*job{}, map[string]*upload{}
-	c.sessions, c.windows, c.looking = map[contract.Digest]session{}, map[string]*window{}, make(chan struct{}, maxLooks)
+	c.windows, c.looking = map[string]*window{}, make(chan struct{}, maxLooks)
 	c.taken = map[string]int{}
+	c.observers = map[string]*fleet.Observer{}
 	c.metrics, c.tries.Burst = newMetrics(c), triesBurst
 	c.stall, c.linger = serve.StallTime, lingerTime
+	if c.sessions, err = openSessions(filepath.Join(c.Folder, sessionFolder), c.Log); err != nil {
+		return nil, err
+	}
 	// What a killed console has left. The folder above may hold what is somebody else's.
 	c.Folder = filepath.Join(c.Folder, workFolder)
 	if err := os.RemoveAll(c.Folder); err != nil {
@@ -147,8 +164,10 @@ func (c *Console) Server() *http.Server {
 			}
 			switch {
 			case err == nil, begun:
+			case forAPI(r):
+				failAPI(out, err)
 			case route.page:
-				renderError(out, r, who, err)
+				c.renderError(out, r, who, err)
 			default:
 				fail(out, err)
 			}
@@ -159,8 +178,9 @@ func (c *Console) Server() *http.Server {
 			}
 		})
 	}
-	s := &http.Server{Handler: serve.Proxied(plain(mux)), ReadHeaderTimeout: headTime, MaxHeaderBytes: 16 << 10,
-		IdleTimeout: 3 * time.Minute, ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug)}
+	s := &http.Server{Handler: serve.Proxied(plain(apiMisses(mux))), ReadHeaderTimeout: headTime,
+		MaxHeaderBytes: 16 << 10, IdleTimeout: 3 * time.Minute,
+		ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug)}
 	c.guests.Count(s)
 	return s
 }
@@ -218,6 +238,10 @@ func refused(err error) *refusal {
 		r.status, r.Text = http.StatusInsufficientStorage, "the disk of the console is full: its administrator must "+
 			"make room. Nothing was changed"
 	}
+	var problem *change.Problem
+	if errors.As(err, &problem) {
+		errors.As(refuse(problem.Code.Status(), "%s", problem.Message), &r)
+	}
 	errors.As(err, &r)
 	return r
 }
@@ -267,10 +291,12 @@ func (c *Console) known(r *http.Request, given string, fleets ...string) (visito
 		c.metrics.refused.Inc()
 	}
 	if !c.tries.Allow(serve.Address(r.RemoteAddr), strangers, 1) {
-		err = refuse(http.StatusTooManyRequests, "too many tries: wait a few seconds")
+		err = errTooManyTries
 	}
 	return visitor{}, err
 }
+
+var errTooManyTries = refuse(http.StatusTooManyRequests, "too many tries: wait a few seconds")
 
 // stranger is the answer to an unknown caller, who learns nothing, not even which deployments there are.
 var stranger = refuse(http.StatusUnauthorized, "this token is not valid here, or no longer")
@@ -285,7 +311,7 @@ func (c *Console) holder(ctx context.Context, fleet string, hash contract.Digest
 	if !there || t.Role == "" || !time.Now().Before(t.Until.Time) {
 		return visitor{}, stranger
 	}
-	return visitor{t, fleet, hash}, nil
+	return visitor{Token: t, fleet: fleet, hash: hash}, nil
 }
 
 // tokens returns who has a token of a deployment; nobody, if there is no such.
@@ -309,8 +335,11 @@ func (c *Console) note(r *http.Request, who visitor, status int, err error) {
 		why = ": " + err.Error()
 	}
 	var refused *refusal
+	var problem *change.Problem
 	switch looks := r.Method == http.MethodGet; {
-	case err != nil && !errors.As(err, &refused):
+	case errors.As(err, &problem) && problem.Code == change.Invalid: // it may quote what was typed in the wrong field
+		why = ": the request is invalid"
+	case err != nil && problem == nil && !errors.As(err, &refused):
 		level = slog.LevelWarn
 	case looks && err == nil, looks && who.Label == "", status == http.StatusTooManyRequests:
 		level = slog.LevelDebug

@@ -43,6 +43,7 @@ type desk struct {
 	server  *httptest.Server
 	dir     string
 	stop    context.CancelFunc
+	opened  atomic.Int64 // readings of deployments
 	stored  atomic.Int64 // requests to the store with the people of shops
 }
 
@@ -87,8 +88,9 @@ func newDesk(t *testing.T, script string) *desk {
 	d.people, err = people("shops")
 	d.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
-	d.console = &Console{Command: command, People: people, Folder: filepath.Join(d.dir, "uploads"), MaxUpload: 100_000,
-		Fleets: func() ([]string, error) { return []string{"other", "shops"}, nil }, Log: slog.New(slog.DiscardHandler)}
+	d.console = &Console{Command: command, People: people, Open: d.open, Folder: filepath.Join(d.dir, "uploads"),
+		MaxUpload: 100_000,
+		Fleets:    func() ([]string, error) { return []string{"other", "shops"}, nil }, Log: slog.New(slog.DiscardHandler)}
 	wait, err := d.console.Run(ctx)
 	d.must(err)
 	if _, err := os.Stat(beside); err != nil {
@@ -237,8 +239,9 @@ func TestWhoMayWhat(t *testing.T) {
 				continue
 			}
 			t.Run(who.name+"/"+route.pattern, func(t *testing.T) {
-				path = strings.NewReplacer("{fleet}", "shops", "{id}", "x", "{verb}", "status", "{$}", "").Replace(path)
-				ran, stored, kept := d.ran(), d.stored.Load(), d.kept()
+				path = strings.NewReplacer("{fleet}", "shops", "{id}", "x", "{verb}", "status", "{$}", "",
+					"{box}", "x", "{component}", "x", "{channel}", "x", "{kind}", "x").Replace(path)
+				ran, stored, kept, opened := d.ran(), d.stored.Load(), d.kept(), d.opened.Load()
 				status, page := d.ask(method, path, "token=x&line=status", headers...)
 				if !foreign && route.least == "" || who.role.Includes(route.least) && who.role != "" {
 					if status == http.StatusUnauthorized || status == http.StatusForbidden && path != "/" {
@@ -261,8 +264,8 @@ func TestWhoMayWhat(t *testing.T) {
 				if read := d.stored.Load() - stored; read > who.reads {
 					t.Errorf("%d requests to the store", read)
 				}
-				if d.ran() != ran || d.kept() > kept {
-					t.Error("the command has run, or something was kept")
+				if d.ran() != ran || d.kept() > kept || who.role == "" && d.opened.Load() != opened {
+					t.Error("the command has run, the deployment was read, or something was kept")
 				}
 			})
 		}
@@ -529,6 +532,18 @@ func TestUploads(t *testing.T) {
 			d.empty()
 		})
 	}
+	for name, field := range map[string]struct{ count, size int }{"many fields": {4000, 0}, "long fields": {5, 15_000}} {
+		t.Run(name, func(t *testing.T) {
+			defer func(was int64) { d.console.MaxUpload = was }(d.console.MaxUpload)
+			d.console.MaxUpload = 1 << 20
+			part := "--x\r\nContent-Disposition: form-data; name=\"arg\"\r\n\r\n" + strings.Repeat("x", field.size) + "\r\n"
+			status, said := d.ask("POST", "/shops/run", strings.Repeat(part, field.count)+"--x--\r\n", "Cookie", cookie,
+				"Origin", d.server.URL, "Content-Type", "multipart/form-data; boundary=x")
+			if status != http.StatusBadRequest || !strings.Contains(said, fmt.Sprint(maxOrder)) {
+				t.Errorf("%d: %s", status, said)
+			}
+		})
+	}
 	// What a sender does who says that he has 90,000 bytes.
 	for name, sends := range map[string]func(conn net.Conn){
 		"cut": func(conn net.Conn) {
@@ -620,7 +635,7 @@ func TestFailures(t *testing.T) {
 			golden.Wording(t, says)
 			command, browser := httptest.NewRecorder(), httptest.NewRecorder()
 			fail(command, err)
-			renderError(browser, httptest.NewRequest("GET", "/", nil), visitor{}, err)
+			new(Console).renderError(browser, httptest.NewRequest("GET", "/", nil), visitor{}, err)
 			for _, said := range []string{command.Body.String(), browser.Body.String()} {
 				if !strings.Contains(said, says) || strings.Contains(said, "secret") {
 					t.Error(said)
@@ -693,14 +708,11 @@ type stopper struct {
 
 func (s stopper) Write(p []byte) (int, error) { s.stop(); return s.Writer.Write(p) }
 
-// A browser signs in, sees what the command shows, runs a command, answers its question, and signs out. What others
+// A browser signs in, runs a command, answers its question, and signs out. What others
 // make it send does nothing.
 func TestPages(t *testing.T) {
-	d := newDesk(t, `case $1 in
-		status) echo "<b>a box</b>"; report '{"kind":"shown","page":[{"Kind":"table","Table":'\
-'{"Columns":[{"Title":"BOX"}],"Rows":[{"Cells":["shop-1<i>"]}]}}]}';;
-		*) ask yes-or-no 'Promote it? [y/N] '; echo "you said $answer" >&2; ask text 'Name:'; echo "and $answer";;
-	esac`)
+	d := newDesk(t, `ask yes-or-no 'Promote it? [y/N] '; echo "you said $answer" >&2
+		ask text 'Name:'; echo "and $answer"`)
 	later := time.Now().Add(time.Hour)
 	ann, eve := d.token(d.people, "ann", contract.RoleOwner, later), d.token(d.people, "eve", contract.RoleViewer, later)
 	browser := func() *http.Client {
@@ -733,7 +745,6 @@ func TestPages(t *testing.T) {
 		t.Errorf("%d %s", status, page)
 	}
 	if status, page := ask(one, "POST", "/", url.Values{"token": {ann}}, own); status != 200 ||
-		!strings.Contains(page, "&lt;b&gt;a box&lt;/b&gt;") || !strings.Contains(page, "<td>shop-1&lt;i&gt;") ||
 		!strings.Contains(page, "/shops/run") {
 		t.Errorf("%d %s", status, page)
 	}
@@ -765,13 +776,13 @@ func TestPages(t *testing.T) {
 	until(`name="text"`)
 	answer = url.Values{"text": {"ann"}, "at": {regexp.MustCompile(`name="at" value="(\d+)"`).FindStringSubmatch(page)[1]}}
 	ask(one, "POST", job, answer, own)
-	until(`<p class="good">`)
+	until(`id="ended"`)
 	if !strings.Contains(page, "Promote it? [y/N] y\nyou said y") || !strings.Contains(page, "and ann") {
 		t.Error(page)
 	}
 
 	two := browser()
-	if _, page := ask(two, "POST", "/", url.Values{"token": {eve}}, own); !strings.Contains(page, "shop-1") ||
+	if _, page := ask(two, "POST", "/", url.Values{"token": {eve}}, own); !strings.Contains(page, "/bye") ||
 		strings.Contains(page, "/shops/run") {
 		t.Errorf("a viewer gets %s", page)
 	}
@@ -786,7 +797,7 @@ func TestPages(t *testing.T) {
 	old := one.Jar.Cookies(at)
 	ask(one, "POST", "/bye", nil, own)
 	one.Jar.SetCookies(at, old)
-	alert := regexp.MustCompile(`role="alert">(.*)</p>`)
+	alert := regexp.MustCompile(`role="alert">.*<p>(.*)</p>`)
 	for _, request := range [][2]string{{"GET", "/shops/"}, {"POST", job}} { // with an old cookie
 		status, page := ask(one, request[0], request[1], answer, own)
 		if status != http.StatusForbidden {
@@ -799,9 +810,7 @@ func TestPages(t *testing.T) {
 // A browser can be signed in to several deployments, finds each by its token alone, and is told how its boxes are. It
 // sees only those whose tokens count.
 func TestSeveralDeployments(t *testing.T) {
-	d := newDesk(t, `report '{"kind":"shown","page":[{"Kind":"heading","Text":"Releases"}]}'
-		[ -e "${0%/*}/empty" ] ||
-		report '{"kind":"shown","page":[{"Kind":"summary","Text":"3 of 3 current in '$SLUICE_DEPLOYMENT' & well"}]}'`)
+	d := newDesk(t, "")
 	later := time.Now().Add(time.Hour)
 	other, err := store.Open("file://" + filepath.Join(d.dir, "other"))
 	d.must(err)
@@ -811,8 +820,8 @@ func TestSeveralDeployments(t *testing.T) {
 		t.Helper()
 		status, page := d.ask("GET", "/", "", "Cookie", cookie)
 		for _, name := range []string{"shops", "other"} {
-			if status != http.StatusOK || strings.Contains(page, `<a href="/`+name+`/">`) != slices.Contains(names, name) ||
-				slices.Contains(names, name) != strings.Contains(page, "<td>3 of 3 current in "+name+" &amp; well</td>") {
+			if status != http.StatusOK || strings.Contains(page, `href="/`+name+`/">`) != slices.Contains(names, name) ||
+				strings.Count(page, `class="mark empty"`) != len(names) {
 				t.Errorf("%d, and not %q: %s", status, names, page)
 			}
 		}
@@ -823,11 +832,6 @@ func TestSeveralDeployments(t *testing.T) {
 	_, err = token.Revoke(t.Context(), other, "ann")
 	d.must(err)
 	sees(both, "shops")
-	d.must(os.WriteFile(filepath.Join(d.dir, "empty"), nil, 0o600))
-	d.await("the page to be looked up again", func() bool {
-		_, page := d.ask("GET", "/", "", "Cookie", both)
-		return strings.Contains(page, "<td>none yet</td>")
-	})
 	d.must(os.WriteFile(filepath.Join(d.dir, "other", token.Key), []byte("damaged"), 0o600))
 	d.signs(d.token(d.people, "bob", contract.RoleOwner, later), "") // which keeps nobody out of the others
 }

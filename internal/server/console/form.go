@@ -6,100 +6,94 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
-	"sluice/internal/consoleapi"
+	"sluice/internal/contract"
+	"sluice/internal/ui/change"
 )
 
-// maxForm is the most bytes of a form, without its file.
-const maxForm = 16 << 10
+// maxForm is the most bytes of a form, without its files. A byte of a secret takes up to three.
+const maxForm = 4 * contract.MaxSecret
 
-// form reads a command from a form. Its fields are "arg", "rest" of the last of these, a "line" as for a shell, flags
-// with their names, and a "file".
-func (c *Console) form(w http.ResponseWriter, r *http.Request, who visitor) (consoleapi.Order, error) {
-	o := consoleapi.Order{Terminal: [3]bool{true, false, false}, Plain: true, URL: "https://" + r.Host + "/" + who.fleet}
-	field := func(name, value string) {
-		switch {
-		case name == "arg":
-			o.Args = append(o.Args, value)
-		case name == "rest" && len(o.Args) > 0:
-			o.Args[len(o.Args)-1] += value
-		case name == "line":
-			if o.Args = words(value); len(o.Args) > 0 && o.Args[0] == "sluice" {
-				o.Args = o.Args[1:]
-			}
-		case strings.HasPrefix(name, "-"):
-			o.Args = append(o.Args, name+"="+value)
-		}
-	}
-	r.Body = http.MaxBytesReader(w, r.Body, c.MaxUpload+maxForm)
+// partCost is how many bytes a part of a form counts for, beside its name and its text: empty ones take memory, too.
+const partCost = 16
+
+var errLongForm = refuse(http.StatusBadRequest, "The form has more than %d bytes beside its files.", maxOrder)
+
+// readForm hands over the fields of a form in their order. It keeps its files as uploads, unless file is nil.
+func (c *Console) readForm(w http.ResponseWriter, r *http.Request, who visitor, field func(name, value string),
+	file func(change.Upload)) error {
+	control := http.NewResponseController(w)
+	defer func() { _ = control.SetReadDeadline(time.Time{}) }()
+	_ = control.SetReadDeadline(time.Now().Add(c.stall))
+	r.Body = http.MaxBytesReader(w, r.Body, maxUploads*c.MaxUpload+maxForm)
 	parts, err := r.MultipartReader()
 	if err != nil {
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-		text, err := io.ReadAll(r.Body)
+		text, err := io.ReadAll(io.LimitReader(r.Body, maxForm+1))
 		if err != nil {
-			return o, refuse(http.StatusBadRequest, "The form did not arrive whole.")
+			return refuse(http.StatusBadRequest, "The form did not arrive whole.")
+		}
+		if len(text) > maxForm {
+			return refuse(http.StatusRequestEntityTooLarge, "The form has more than %d bytes.", maxForm)
 		}
 		for pair := range strings.SplitSeq(string(text), "&") { // in their order
 			name, value, _ := strings.Cut(pair, "=")
 			name, nerr := url.QueryUnescape(name)
 			value, verr := url.QueryUnescape(value)
 			if nerr != nil || verr != nil {
-				return o, refuse(http.StatusBadRequest, "This is no form.")
+				return refuse(http.StatusBadRequest, "This is no form.")
 			}
 			field(name, value)
 		}
-		return o, nil
+		return nil
 	}
-	for {
+	for left := maxOrder; ; {
+		_ = control.SetReadDeadline(time.Now().Add(c.stall)) // that of a file has ended with it
 		part, err := parts.NextPart()
 		if errors.Is(err, io.EOF) {
-			return o, nil
+			return nil
 		}
 		if err != nil {
-			return o, refuse(http.StatusBadRequest, "The file did not arrive whole, or has more than %d bytes.", c.MaxUpload)
+			return refuse(http.StatusBadRequest, "The file did not arrive whole, or has more than %d bytes.", c.MaxUpload)
 		}
-		if part.FormName() == "file" {
+		if left -= partCost + len(part.FormName()) + len(part.FileName()); left < 0 {
+			return errLongForm
+		}
+		if file != nil && (part.FormName() == "file" || part.FormName() == "uploads") {
+			if part.FileName() == "" { // none was chosen
+				continue
+			}
 			size := c.MaxUpload // nobody says how long it is, but it is shorter than the form
 			if r.ContentLength >= 0 {
 				size = min(size, r.ContentLength)
 			}
 			id, err := c.keep(w, who, part, size)
 			if err != nil {
-				return o, err
+				return err
 			}
-			o.Args = append(o.Args, "-file", consoleapi.UploadPrefix+id+"/"+part.FileName())
+			file(change.Upload{ID: id, Name: harmless(part.FileName())})
 			continue
 		}
-		text, err := io.ReadAll(io.LimitReader(part, maxForm))
+		text, err := io.ReadAll(io.LimitReader(part, int64(left)+1))
 		if err != nil {
-			return o, refuse(http.StatusBadRequest, "The form did not arrive whole.")
+			return refuse(http.StatusBadRequest, "The form did not arrive whole.")
+		}
+		if left -= len(text); left < 0 {
+			return errLongForm
 		}
 		field(part.FormName(), string(text))
 	}
 }
 
-// words splits a line as a shell does, for what stands in quotes. It returns nothing if a quote stays open.
-func words(line string) (out []string) {
-	var word strings.Builder
-	quote, open := rune(0), false
-	for _, r := range line + " " {
-		switch {
-		case r == quote:
-			quote = 0
-		case quote == 0 && (r == '\'' || r == '"'):
-			quote, open = r, true
-		case quote == 0 && (r == ' ' || r == '\t'):
-			if open || word.Len() > 0 {
-				out = append(out, word.String())
-			}
-			word.Reset()
-			open = false
-		default:
-			word.WriteRune(r)
-		}
+// readFields reads a form that has no files.
+func (c *Console) readFields(w http.ResponseWriter, r *http.Request, who visitor) (url.Values, error) {
+	fields := url.Values{}
+	return fields, c.readForm(w, r, who, fields.Add, nil)
+}
+
+// dropAll drops the files of a form that no job has taken: they would count against the next try.
+func (c *Console) dropAll(who visitor, files []change.Upload) {
+	for _, file := range files {
+		c.drop(who, file.ID)
 	}
-	if quote != 0 {
-		return nil
-	}
-	return out
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"sluice/internal/consoleapi"
+	"sluice/internal/leak"
 	"sluice/internal/outcome"
 	"sluice/internal/server/serve"
 )
@@ -44,10 +45,34 @@ type job struct {
 	seen     time.Time     // when the user last asked for it; under the console's lock
 
 	questions questions
+	change    *progress // nil unless it is one
 }
 
-// line returns the command line of a job, for people.
-func (j *job) line() string { return strings.Join(j.args, " ") }
+// An order is what a job is to run.
+type order struct {
+	consoleapi.Order
+	change *progress // follows it, if it is a change
+}
+
+// patience returns how long a question of the job waits for somebody who does not ask for it.
+func (j *job) patience() time.Duration {
+	if j.change != nil {
+		return keepPlan
+	}
+	return alone
+}
+
+// line returns the command line of a job, for people and the log. It has no value of a component: one that should have
+// been a secret is refused only later.
+func (j *job) line() string {
+	args := slices.Clone(j.args)
+	for i, arg := range args {
+		if name, value, _ := strings.Cut(arg, "="); value != "" && strings.Contains(name, ".") {
+			args[i] = name + "=…"
+		}
+	}
+	return leak.Find(args, nil).Hide(strings.Join(args, " "))
+}
 
 // A reason is why a command was stopped by others than its user, who is told.
 type reason string
@@ -56,13 +81,18 @@ func (r reason) Error() string { return string(r) }
 
 const (
 	errClosing   reason = "the console was stopped, and this command with it"
-	errTakenBack reason = "your token was taken back, and this command was stopped: ask an owner"
+	errTakenBack reason = "your access was taken back, and this command was stopped: ask an owner"
 	errGaveWay   reason = "this question made way for another command of yours: run it again if you still need it"
 	errLeft      reason = "this question was given up, because nobody looked at it any more: run it again"
 )
 
-// run begins a job, and returns its id.
+// run begins the job of a command line, and returns its id.
 func (c *Console) run(ctx context.Context, who visitor, o consoleapi.Order) (string, error) {
+	return c.begin(ctx, who, order{Order: o})
+}
+
+// begin begins a job, and returns its id.
+func (c *Console) begin(ctx context.Context, who visitor, o order) (string, error) {
 	if len(o.Args) == 0 {
 		return "", refuse(http.StatusBadRequest, "This is no command.")
 	}
@@ -78,6 +108,7 @@ func (c *Console) run(ctx context.Context, who visitor, o consoleapi.Order) (str
 		release()
 		return "", err
 	}
+	began := time.Now()
 	j, err := c.accept(ctx, who, o, dir)
 	if err != nil || o.Asks {
 		release()
@@ -89,6 +120,7 @@ func (c *Console) run(ctx context.Context, who visitor, o consoleapi.Order) (str
 	c.mu.Unlock()
 	go func() {
 		c.guard(j)
+		c.followRenewal(who, j.args, began)
 		release()
 		close(j.left)
 		time.AfterFunc(keepJob, func() {
@@ -97,7 +129,7 @@ func (c *Console) run(ctx context.Context, who visitor, o consoleapi.Order) (str
 			delete(c.jobs, id)
 		})
 	}()
-	c.Log.Info("runs", "who", string(who.Label), "command", strings.Join(o.Args, " "), "job", id)
+	c.Log.Info("runs", "who", string(who.Label), "command", j.line(), "job", id)
 	return id, nil
 }
 
@@ -113,16 +145,15 @@ func (c *Console) guard(j *job) {
 		case <-look.C:
 		}
 		c.mu.Lock()
-		left := time.Since(j.seen) > alone
+		left := time.Since(j.seen) > j.patience()
 		c.mu.Unlock()
 		if j.questions.current().open() && left {
 			j.cancel(errLeft)
 			<-j.over
 			return
 		}
-		known, err := c.tokens(c.closing, j.who.fleet)
-		if _, there := known[j.who.hash]; err == nil && !there {
-			c.Log.Warn("stopped: the token was taken back", "who", string(j.who.Label), "command", j.line())
+		if c.takenBack(j.who) {
+			c.Log.Warn("stopped: the access was taken back", "who", string(j.who.Label), "command", j.line())
 			j.cancel(errTakenBack)
 			<-j.over
 			return
@@ -183,6 +214,18 @@ func (c *Console) makesWay(who visitor) bool {
 	return true
 }
 
+// ownJob returns a job to whoever has ordered it, and notes that they are still there; nil if there is no such.
+func (c *Console) ownJob(who visitor, id string) *job {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	j := c.jobs[id]
+	if j == nil || j.who.Label != who.Label || j.who.fleet != who.fleet {
+		return nil
+	}
+	j.seen = time.Now()
+	return j
+}
+
 // jobsOf returns the commands that run for somebody.
 func (c *Console) jobsOf(who visitor) []*job {
 	return slices.DeleteFunc(c.open(), func(j *job) bool { return j.who.Label != who.Label || j.who.fleet != who.fleet })
@@ -190,8 +233,8 @@ func (c *Console) jobsOf(who visitor) []*job {
 
 // accept starts a command, and waits until it has found that the user may run it. If the order only asks that, the
 // command has ended by then.
-func (c *Console) accept(ctx context.Context, who visitor, o consoleapi.Order, dir string) (*job, error) {
-	if err := c.place(who, &o, dir); err != nil {
+func (c *Console) accept(ctx context.Context, who visitor, o order, dir string) (*job, error) {
+	if err := c.place(who, &o.Order, dir); err != nil {
 		return nil, err
 	}
 	j, err := c.start(who, o, dir)

@@ -13,7 +13,6 @@ import (
 
 	"sluice/internal/consoleapi"
 	"sluice/internal/ui/consolejob"
-	"sluice/internal/ui/screen"
 )
 
 const (
@@ -26,8 +25,7 @@ const (
 
 // A look is what a verb has shown somebody.
 type look struct {
-	page screen.Document
-	text string // what else it has printed
+	text string
 	said string
 }
 
@@ -71,7 +69,7 @@ func (c *Console) look(ctx context.Context, who visitor, args []string) (look, e
 	defer release()
 	c.looking <- struct{}{}
 	defer func() { <-c.looking }()
-	shown, err := c.runForPage(ctx, who, args)
+	shown, err := c.runUnattended(ctx, who, args, consolejob.Page)
 	if err != nil {
 		return look{}, err
 	}
@@ -80,25 +78,20 @@ func (c *Console) look(ctx context.Context, who visitor, args []string) (look, e
 	return shown, nil
 }
 
-// runForPage runs a verb that changes nothing. If it fails, the page says why.
-func (c *Console) runForPage(ctx context.Context, who visitor, args []string) (look, error) {
-	ours, theirs, err := os.Pipe()
+// runUnattended runs a verb that asks nothing. If it fails, the look says why.
+func (c *Console) runUnattended(ctx context.Context, who visitor, args []string,
+	purpose consolejob.Purpose) (look, error) {
+	var stdout, stderr bytes.Buffer
+	nowhere, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	if err != nil {
 		return look{}, err
 	}
-	defer ours.Close()
-	defer theirs.Close()
-	var shown look
-	var stdout, stderr bytes.Buffer
-	var unreadable error
-	cmd := c.command(ctx, who, consoleapi.Order{Args: args, Plain: true}, c.Folder, consolejob.Page)
+	defer nowhere.Close()
+	cmd := c.command(ctx, who, consoleapi.Order{Args: args, Plain: true}, c.Folder, purpose)
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
-	cmd.ExtraFiles = []*os.File{theirs}
-	events := newEventReader(ours, func(event consolejob.Event) { shown.page = append(shown.page, event.Page...) },
-		func(err error) { unreadable = err })
+	cmd.ExtraFiles = []*os.File{nowhere} // for its events
 	err = cmd.Run()
-	events.finish()
 	switch {
 	case cmd.ProcessState == nil:
 		return look{}, err
@@ -107,7 +100,5 @@ func (c *Console) runForPage(ctx context.Context, who visitor, args []string) (l
 	case cmd.ProcessState.ExitCode() == consoleapi.Denied:
 		return look{}, refuse(http.StatusForbidden, "%s", stderr.String())
 	}
-	shown.text = stdout.String()
-	shown.said = strings.TrimSpace(stderr.String())
-	return shown, unreadable
+	return look{stdout.String(), strings.TrimSpace(stderr.String())}, nil
 }

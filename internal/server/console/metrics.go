@@ -38,7 +38,8 @@ func (c *Console) Health() http.Handler {
 		err = errors.Join(err, ferr)
 		for _, fleet := range fleets {
 			_, terr := c.tokens(ctx, fleet)
-			err = errors.Join(err, terr)
+			_, rerr := c.roleOf(fleet, nil)
+			err = errors.Join(err, terr, rerr)
 		}
 		free, ferr := durable.Free(c.Folder)
 		if ferr == nil && free < c.MaxUpload {
@@ -50,5 +51,5 @@ func (c *Console) Health() http.Handler {
 			return errors.Join(err, ferr)
 		}
 		return errors.Join(err, f.Close(), os.Remove(f.Name()))
-	})
+	}, prometheus.GathererFunc(c.gatherFleets))
 }

@@ -66,17 +66,19 @@ type process struct {
 }
 
 // start runs an order. The job's folder is its own from then on.
-func (c *Console) start(who visitor, o consoleapi.Order, dir string) (*job, error) {
+func (c *Console) start(who visitor, o order, dir string) (*job, error) {
 	ctx, cancel := context.WithCancelCause(c.closing)
-	j := &job{who: who, args: o.Args, dir: dir, out: newOutput(), cancel: cancel, seen: time.Now(),
+	j := &job{who: who, args: o.Args, dir: dir, out: newOutput(), cancel: cancel, seen: time.Now(), change: o.change,
 		accepted: make(chan struct{}), left: make(chan struct{}), over: make(chan struct{})}
 	purpose := consolejob.Run
 	if o.Asks {
 		purpose = consolejob.Check
+	} else if o.change != nil {
+		purpose = consolejob.Change
 	}
-	p := &process{Cmd: c.command(ctx, who, o, dir, purpose)}
+	p := &process{Cmd: c.command(ctx, who, o.Order, dir, purpose)}
 	p.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	err := p.connect(o, j.out)
+	err := p.connect(o.Order, j.out)
 	if err == nil {
 		err = p.Start()
 	}
@@ -204,6 +206,9 @@ func (j *job) follow(ctx context.Context, p *process, raw bool) {
 		status = 1
 	}
 	_ = os.RemoveAll(j.dir)
+	if j.change != nil {
+		j.change.exited(why)
+	}
 	if told := reason(""); status != 0 && errors.As(why, &told) {
 		text := told.Error()
 		if told == errClosing {
@@ -231,6 +236,9 @@ func (j *job) readEvents(p *process) *eventReader {
 			j.questions.ask(event.Answer)
 		case consolejob.Answered:
 			j.questions.close()
+		}
+		if j.change != nil {
+			j.takeChangeEvent(event)
 		}
 	}, func(err error) { j.cancel(reason(err.Error())) })
 }

@@ -35,17 +35,27 @@ type upload struct {
 	whole bool // it has arrived
 }
 
+// isFor reports whether somebody can take an upload, which may be nil.
+func (u *upload) isFor(who visitor) bool {
+	return u != nil && u.who == who.Label && u.fleet == who.fleet && u.whole
+}
+
 // receive takes a file, for a job of the same person.
 func (c *Console) receive(w http.ResponseWriter, r *http.Request, who visitor) error {
-	if r.ContentLength < 0 {
-		return refuse(http.StatusLengthRequired, "an upload must say how long it is")
-	}
-	id, err := c.keep(w, who, r.Body, r.ContentLength)
+	id, err := c.keepBody(w, r, who)
 	if err != nil {
 		return err
 	}
 	answer(w, http.StatusCreated, consoleapi.Answer{ID: id})
 	return nil
+}
+
+// keepBody is keep for the body of a request.
+func (c *Console) keepBody(w http.ResponseWriter, r *http.Request, who visitor) (string, error) {
+	if r.ContentLength < 0 {
+		return "", refuse(http.StatusLengthRequired, "an upload must say how long it is")
+	}
+	return c.keep(w, who, r.Body, r.ContentLength)
 }
 
 // keep keeps a file until a job takes it, and returns its id. It has at most size bytes.
@@ -183,7 +193,7 @@ func (c *Console) take(who visitor, id string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	u := c.uploads[id]
-	if u == nil || u.who != who.Label || u.fleet != who.fleet || !u.whole {
+	if !u.isFor(who) {
 		return ""
 	}
 	delete(c.uploads, id)
@@ -207,7 +217,8 @@ func (c *Console) drop(who visitor, id string) {
 func (c *Console) place(who visitor, o *consoleapi.Order, dir string) error {
 	for i, arg := range o.Args {
 		before, sent, names := strings.Cut(arg, consoleapi.UploadPrefix)
-		if !names || before != "" && !strings.HasSuffix(before, "=") {
+		afterFlag := strings.HasPrefix(before, "-") && strings.HasSuffix(before, "=") // and not after hello.MODE=
+		if !names || before != "" && !afterFlag {
 			continue
 		}
 		id, name, _ := strings.Cut(sent, "/")

@@ -31,6 +31,8 @@ const (
 	keys      kind = "keys"    // that a box signs its heartbeats with; written once
 	receipt   kind = "receipt" // which all boxes of its fleet may read
 	news      kind = "news"    // of receipts
+
+	invited kind = "invitation" // for which a stranger may ask
 )
 
 // An ask is a request of a valid form. caller.may decides whether the caller may make it.
@@ -45,6 +47,8 @@ type ask struct {
 	cursor int64            // since when
 	offset int64            // first byte of an asset; -1 for all of it
 	size   int64            // of what is written
+
+	invitation contract.Digest
 }
 
 // A refusal is an answer that the door gives without asking the store.
@@ -59,11 +63,12 @@ func refuse(status int, text string) error { return &refusal{status, text} }
 
 var (
 	// The characters of a key. An attacker could otherwise hide a ".." in an escape.
-	targetForm = regexp.MustCompile(`^/[A-Za-z0-9._/-]+$`)
-	assetForm  = regexp.MustCompile(`^bootstrap/([^/]+)/([^/]+)/([^/]+)$`)
-	ownForm    = regexp.MustCompile(`^status/(boxes|keys|logs|receipts)/([^/]+)\.(json|age)$`)
-	rangeForm  = regexp.MustCompile(`^bytes=(0|[1-9][0-9]{0,17})-$`)
-	waitForm   = regexp.MustCompile(`^wait=([1-9][0-9]?)s$`)
+	targetForm  = regexp.MustCompile(`^/[A-Za-z0-9._/-]+$`)
+	assetForm   = regexp.MustCompile(`^bootstrap/([^/]+)/([^/]+)/([^/]+)$`)
+	ownForm     = regexp.MustCompile(`^status/(boxes|keys|logs|receipts)/([^/]+)\.(json|age)$`)
+	invitedForm = regexp.MustCompile(`^` + contract.UsesPrefix + `([0-9a-f]{64})\.json$`)
+	rangeForm   = regexp.MustCompile(`^bytes=(0|[1-9][0-9]{0,17})-$`)
+	waitForm    = regexp.MustCompile(`^wait=([1-9][0-9]?)s$`)
 )
 
 // parse reads a request. It accepts only the exact forms that boxes use. Everything
@@ -137,7 +142,10 @@ func (a *ask) shape() bool {
 	_, _, _, isPointer := contract.ParsePointerKey(a.key)
 	_, isTrust := contract.ParseTrustKey(a.key)
 	file, own := assetForm.FindStringSubmatch(a.key), ownForm.FindStringSubmatch(a.key)
-	switch {
+	switch id := invitedForm.FindStringSubmatch(a.key); {
+	case id != nil:
+		a.kind = invited
+		a.invitation = contract.Digest(id[1])
 	case a.key == contract.SerialKey:
 		a.kind = bell
 	case a.key == store.ReceiptNewsKey:
@@ -175,15 +183,19 @@ func (a *ask) method(r *http.Request) error {
 		}
 		return nil
 	}
+	limit := int64(contract.MaxReport)
+	if a.kind == invited {
+		limit = maxEnrolment
+	}
 	switch {
-	case r.Method != http.MethodPut || a.label == "":
+	case r.Method != http.MethodPut || a.label == "" && a.kind != invited:
 		return refuse(http.StatusMethodNotAllowed, "this can only be read")
 	case r.ContentLength < 0:
 		return refuse(http.StatusLengthRequired, "a body needs a Content-Length")
 	case r.ContentLength == 0:
 		return refuse(http.StatusBadRequest, "the body is empty")
-	case r.ContentLength > contract.MaxReport:
-		return refuse(http.StatusRequestEntityTooLarge, fmt.Sprintf("a body has at most %d bytes", contract.MaxReport))
+	case r.ContentLength > limit:
+		return refuse(http.StatusRequestEntityTooLarge, fmt.Sprintf("a body has at most %d bytes", limit))
 	case r.Header.Get("Content-Encoding") != "" || r.Header.Get("Content-Range") != "":
 		return refuse(http.StatusUnsupportedMediaType, "a body must be sent whole and without an encoding")
 	case r.Header.Get("If-Match") != "" || r.Header.Get("If-None-Match") != "":

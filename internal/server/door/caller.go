@@ -3,14 +3,12 @@ package door
 import (
 	"context"
 	"crypto/x509"
-	"errors"
 	"net/http"
 	"regexp"
 	"strings"
 	"time"
 
 	"sluice/internal/contract"
-	"sluice/internal/store"
 	"sluice/internal/token"
 )
 
@@ -45,30 +43,16 @@ const tokenEvery = 2 * time.Second
 // loadTokens reads the tokens, and which boxes are denied. While the store can't be read,
 // what is known still counts.
 func (d *Door) loadTokens(ctx context.Context) {
-	d.mu.RLock()
-	etag := d.tokensTag
-	d.mu.RUnlock()
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
-	t, etag, err := token.Read(ctx, d.Store, etag)
-	if errors.Is(err, store.ErrNotModified) {
-		return
+	said := ""
+	if err := d.tokens.Refresh(ctx); err != nil {
+		said = err.Error()
 	}
-	if err != nil {
-		if said := err.Error(); said != d.tokensSaid { // only this function writes it
-			d.tokensSaid = said
-			d.Log.Warn("reading the tokens: " + said)
-		}
-		return
+	if said != "" && said != d.tokensSaid {
+		d.Log.Warn("reading the tokens: " + said)
 	}
-	d.tokensSaid = ""
-	denied := map[caller]bool{}
-	for _, box := range t.Denied {
-		denied[caller{box.Label, box.Fleet}] = true
-	}
-	d.mu.Lock()
-	d.tokens, d.denied, d.tokensTag = t.Tokens, denied, etag
-	d.mu.Unlock()
+	d.tokensSaid = said // only this function writes it
 }
 
 var boxForm = regexp.MustCompile(`^(?:fleet/([^/]+)/)?box/([^/]+)$`)
@@ -113,12 +97,11 @@ func (d *Door) certified(certs []*x509.Certificate) (caller, error) {
 	if !ok {
 		return caller{}, refuse(http.StatusUnauthorized, "the certificate is not one of a box")
 	}
-	d.mu.RLock()
-	defer d.mu.RUnlock()
-	if d.tokens == nil {
+	known := d.tokens.Known()
+	if known == nil {
 		return caller{}, refuse(http.StatusServiceUnavailable, "the list of denied boxes could not be read yet")
 	}
-	if d.denied[c] {
+	if known.Denied(c.label, c.fleet) {
 		return caller{}, refuse(http.StatusUnauthorized, "the operator has denied this box")
 	}
 	return c, nil
@@ -137,18 +120,15 @@ func (d *Door) identify(r *http.Request) (caller, error) {
 	if !ok || !token.Form(given) {
 		return caller{}, refuse(http.StatusUnauthorized, "this is not a token")
 	}
-	d.mu.RLock()
-	// By the hash: the time of the look-up must tell an attacker nothing about a token.
-	t, known := d.tokens[token.Hash(given)]
-	never := d.tokens == nil
-	d.mu.RUnlock()
-	if never {
+	known := d.tokens.Known()
+	if known == nil {
 		return caller{}, refuse(http.StatusServiceUnavailable, "the tokens could not be read yet")
 	}
-	if !known {
+	label, fleet, counts := known.Holder(token.Hash(given))
+	if !counts {
 		return caller{}, refuse(http.StatusUnauthorized, "this token is unknown")
 	}
-	return caller{t.Label, t.Fleet}, nil
+	return caller{label, fleet}, nil
 }
 
 // Rates.

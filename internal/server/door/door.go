@@ -1,6 +1,7 @@
 // Package door is a stateless HTTP server in front of a private store, for boxes that
 // have no credentials for the store. It serves only the objects that a box needs, and
 // does not look into them. A box can write its heartbeat, its logs and its receipt, and once its keys.
+// A machine with an invitation gets in by that (invitations.go).
 //
 // It proves nothing about what it serves. Boxes check signatures and digests as they
 // would without a door. So an attacker who takes over the door can do no more than one
@@ -19,12 +20,12 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/server/serve"
 	"sluice/internal/store"
+	"sluice/internal/token"
 )
 
 // Times of one request.
@@ -48,15 +49,13 @@ type Door struct {
 	Authorities func() *x509.CertPool
 	Domain      string
 
-	mu         sync.RWMutex
-	tokens     map[contract.Digest]contract.Token // nil: not read yet
-	denied     map[caller]bool                    // by certificate; a token that counts is in tokens
-	tokensTag  string
+	tokens     token.Index
 	tokensSaid string // the last error: each is logged once
 
 	callers, strangers serve.Limits
 	guests             serve.Guests
 	bells              bells
+	invitations        invitations
 	receipts           *receipts
 	metrics            *metrics
 	closing            context.Context // ends when the door closes, so that no request waits longer
@@ -69,6 +68,8 @@ func (d *Door) Run(ctx context.Context) {
 	d.metrics = newMetrics()
 	d.receipts = newReceipts()
 	d.bells.poll, d.bells.each = d.Poll, map[string]*ring{}
+	d.invitations.each = map[string]*invitationList{"": {}}
+	d.tokens.Store = d.Store
 	d.loadTokens(ctx)
 	go repeat(ctx, tokenEvery, func() { d.loadTokens(ctx) })
 }
@@ -90,6 +91,9 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).SetWriteDeadline(began.Add(a.wait + storeTime + serve.StallTime))
 	out.Header().Set("Cache-Control", "no-store")
 	out.Header().Set("X-Content-Type-Options", "nosniff")
+	if a.kind == invited { // a stranger keeps no connection
+		out.Header().Set("Connection", "close")
+	}
 	if err == nil {
 		err = d.serve(out, r, a)
 		if a.wait > 0 && err == nil {
@@ -113,21 +117,24 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // admit identifies the caller, reads what is asked for, and limits how often each may ask.
 func (d *Door) admit(r *http.Request) (caller, ask, error) {
-	who, err := d.identify(r)
-	if err != nil {
-		if !d.strangers.Allow(serve.Address(r.RemoteAddr), strangerRate, 1) {
-			err = refuse(http.StatusTooManyRequests, "too many requests")
+	a, err := parse(r)
+	who, stranger := d.identify(r)
+	if stranger != nil || a.kind == invited {
+		switch {
+		case !d.strangers.Allow(serve.Address(r.RemoteAddr), strangerRate, 1):
+			return who, ask{}, errTooMany
+		case a.kind == invited:
+			return who, a, err
 		}
-		return who, ask{}, err
+		return who, ask{}, stranger
 	}
 	d.guests.Know(r, who.String())
-	a, err := parse(r)
 	cost := 1
 	if a.kind == asset {
 		cost = bodyCost
 	}
 	if !d.callers.Allow(who.String(), callerRate, cost) {
-		return who, a, refuse(http.StatusTooManyRequests, "too many requests")
+		return who, a, errTooMany
 	}
 	if err != nil {
 		return who, a, err
@@ -135,12 +142,18 @@ func (d *Door) admit(r *http.Request) (caller, ask, error) {
 	return who, a, who.may(a)
 }
 
+var errTooMany = refuse(http.StatusTooManyRequests, "too many requests")
+
 func fail(w http.ResponseWriter, err error) {
 	var r *refusal
+	var word store.Refusal
 	status, text := http.StatusBadGateway, "the store does not answer as it should"
 	switch {
 	case errors.As(err, &r):
 		status, text = r.status, r.text
+	case errors.As(err, &word):
+		status, text = http.StatusForbidden, word.Error()
+		w.Header().Set(store.RefusalHeader, string(word))
 	case store.IsNotExist(err):
 		status, text = http.StatusNotFound, "there is nothing of that name"
 	case errors.Is(err, store.ErrConflict):
@@ -173,6 +186,8 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request, a ask) error {
 		return err
 	}
 	switch {
+	case a.kind == invited:
+		return d.serveInvitation(w, r, s, a)
 	case r.Method == http.MethodPut:
 		return d.take(w, r, s, a)
 	case a.kind == asset:
@@ -288,15 +303,8 @@ func pour(w http.ResponseWriter, body io.Reader, left int64) error {
 // take stores a box's own heartbeat or keys. It does not look into them. Keys are never
 // replaced: whoever has a box's token could otherwise speak for it.
 func (d *Door) take(w http.ResponseWriter, r *http.Request, s store.Store, a ask) error {
-	control := http.NewResponseController(w)
-	if err := control.SetReadDeadline(time.Now().Add(storeTime)); err != nil {
-		return err
-	}
-	data, err := io.ReadAll(io.LimitReader(r.Body, a.size+1))
-	if err != nil || int64(len(data)) != a.size {
-		return refuse(http.StatusBadRequest, "the body is shorter than its Content-Length")
-	}
-	if err := control.SetReadDeadline(time.Time{}); err != nil {
+	data, err := readBody(w, r, a)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), storeTime)
@@ -313,6 +321,18 @@ func (d *Door) take(w http.ResponseWriter, r *http.Request, s store.Store, a ask
 	return nil
 }
 
+func readBody(w http.ResponseWriter, r *http.Request, a ask) ([]byte, error) {
+	control := http.NewResponseController(w)
+	if err := control.SetReadDeadline(time.Now().Add(storeTime)); err != nil {
+		return nil, err
+	}
+	data, err := io.ReadAll(io.LimitReader(r.Body, a.size+1))
+	if err != nil || int64(len(data)) != a.size {
+		return nil, refuse(http.StatusBadRequest, "the body is shorter than its Content-Length")
+	}
+	return data, control.SetReadDeadline(time.Time{})
+}
+
 // note logs and counts a request.
 func (d *Door) note(a ask, who caller, r *http.Request, out *serve.Answer, took time.Duration, err error) {
 	what := cmp.Or(string(a.kind), "other")
@@ -327,7 +347,9 @@ func (d *Door) note(a ask, who caller, r *http.Request, out *serve.Answer, took 
 	}
 	level, why := slog.LevelInfo, ""
 	var refused *refusal
-	if err != nil && !errors.As(err, &refused) && !store.IsNotExist(err) { // the store failed, or the body was cut off
+	if errors.As(err, new(store.Refusal)) {
+		why = ": " + err.Error()
+	} else if err != nil && !errors.As(err, &refused) && !store.IsNotExist(err) { // the store failed, or the body was cut
 		level, why = slog.LevelWarn, ": "+err.Error()
 	}
 	d.Log.Log(r.Context(), level, "request"+why, "caller", who.String(), "address", r.RemoteAddr, "method", r.Method,

@@ -754,9 +754,9 @@ func TestTokensThatCannotBeRead(t *testing.T) {
 		""); !store.IsNotExist(err) {
 		t.Errorf("%v", err)
 	}
-	h.door.mu.Lock()
-	h.door.tokens = nil // as after a start
-	h.door.mu.Unlock()
+	started := &Door{Store: h.store.Store, Log: h.door.Log}
+	started.Run(t.Context())
+	h.server.Config.Handler = started
 	if _, err := h.client(h.server.URL, h.identity(own, nil)).Get(context.Background(), "control/serial", 10,
 		""); !errors.Is(err, store.ErrTransient) {
 		t.Errorf("%v", err)

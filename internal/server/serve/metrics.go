@@ -44,10 +44,11 @@ func (m *Metrics) Count(kind string, status int, took time.Duration) {
 }
 
 // Health serves whoever monitors a server, on another address: /healthz says whether it is well, and /metrics is for
-// Prometheus.
-func (m *Metrics) Health(healthy func(context.Context) error) http.Handler {
+// Prometheus, with what others gather.
+func (m *Metrics) Health(healthy func(context.Context) error, others ...prometheus.Gatherer) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(m.Registry, promhttp.HandlerOpts{}))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(append(prometheus.Gatherers{m.Registry}, others...),
+		promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), healthTime)
 		defer cancel()

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"sluice/internal/durable"
 )
 
 // Reloaded is what was read from a file. It is read again when the file changes, so that a
@@ -49,7 +51,7 @@ func (r *Reloaded[T]) Get() (T, error) {
 // certified returns a configuration for TLS 1.3 with the certificate and key of two PEM files.
 func certified(cert, key string, log *slog.Logger) (*tls.Config, error) {
 	pair := &Reloaded[tls.Certificate]{File: cert, Log: log, Read: func() (tls.Certificate, error) {
-		now, err := tls.LoadX509KeyPair(cert, key)
+		now, err := readKeyPair(cert, key)
 		if err == nil && time.Now().After(now.Leaf.NotAfter) {
 			log.Warn("the certificate of this server has expired, so nobody can use it: renew it, and restart this server",
 				"until", now.Leaf.NotAfter)
@@ -59,4 +61,19 @@ func certified(cert, key string, log *slog.Logger) (*tls.Config, error) {
 	_, err := pair.Get()
 	current := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { now, err := pair.Get(); return &now, err }
 	return &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{"http/1.1"}, GetCertificate: current}, err
+}
+
+// MaxPEM is how many bytes a file of certificates or of a key may have: all public authorities fit many times.
+const MaxPEM = 16 << 20
+
+func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := durable.ReadNamed(certFile, MaxPEM)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := durable.ReadNamed(keyFile, MaxPEM)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }

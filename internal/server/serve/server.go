@@ -24,10 +24,12 @@ func (o *Options) Flags(set *flag.FlagSet, listen, health string) {
 	set.StringVar(&o.Health, "health", health, "`address` of /healthz and /metrics, without TLS; empty for none")
 }
 
+var errNoCertificate = outcome.Config("no certificate given: use -cert FILE and -tls-key FILE")
+
 // TLS returns a configuration for TLS 1.3 with the certificate.
 func (o *Options) TLS() (*tls.Config, error) {
 	if o.Cert == "" || o.Key == "" {
-		return nil, outcome.Config("no certificate given: use -cert FILE and -tls-key FILE")
+		return nil, errNoCertificate
 	}
 	config, err := certified(o.Cert, o.Key, program.Log)
 	if err != nil {

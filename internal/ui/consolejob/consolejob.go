@@ -16,7 +16,7 @@ import (
 	"syscall"
 
 	"sluice/internal/contract"
-	"sluice/internal/ui/screen"
+	"sluice/internal/ui/change"
 )
 
 // The command is upgraded before its console, so it must understand the variables of every released one.
@@ -25,6 +25,7 @@ const (
 	urlVariable    = "CONSOLE_URL"
 	checkVariable  = "CONSOLE_ASKS"
 	pageVariable   = "CONSOLE_MARKUP"
+	changeVariable = "CONSOLE_CHANGE"
 	eventsVariable = "CONSOLE_EVENTS"
 )
 
@@ -42,9 +43,10 @@ type Purpose int
 
 // The purposes.
 const (
-	Run   Purpose = iota // do what the command line says
-	Check                // only exit with 0 if the user may run it
-	Page                 // a browser has followed a link, so nothing may change
+	Run    Purpose = iota // do what the command line says
+	Check                 // only exit with 0 if the user may run it
+	Page                  // a browser has followed a link, so nothing may change
+	Change                // report a card, wait for a Reply, and report the result
 )
 
 // A Job is one run of the command for a user of a console.
@@ -69,6 +71,8 @@ func (j Job) Environment() []string {
 		variables = append(variables, checkVariable+"=true")
 	case Page:
 		variables = append(variables, pageVariable+"=true")
+	case Change:
+		variables = append(variables, changeVariable+"=true")
 	}
 	return variables
 }
@@ -80,7 +84,7 @@ func Current() (*Job, error) {
 		return nil, nil
 	}
 	job := &Job{URL: os.Getenv(urlVariable)}
-	if err := json.Unmarshal([]byte(user), &job.User); err != nil {
+	if err := contract.DecodeLenient([]byte(user), &job.User); err != nil {
 		return nil, fmt.Errorf("reading %s: %w", userVariable, err)
 	}
 	switch {
@@ -88,15 +92,14 @@ func Current() (*Job, error) {
 		job.Purpose = Check
 	case os.Getenv(pageVariable) != "":
 		job.Purpose = Page
+	case os.Getenv(changeVariable) != "":
+		job.Purpose = Change
 	}
 	if os.Getenv(eventsVariable) == strconv.Itoa(eventsDescriptor) {
 		job.events = eventsPipe()
 	}
 	return job, nil
 }
-
-// ShowsPage reports whether the console waits for an event with a page.
-func (j *Job) ShowsPage() bool { return j != nil && j.Purpose == Page && j.events != nil }
 
 // Report sends an event. Without a console that reads events, it does nothing.
 func (j *Job) Report(event Event) error {
@@ -117,7 +120,10 @@ const (
 	Accepted Kind = "accepted" // the command line is right, and the user may run it. Nothing was done before
 	Asking   Kind = "asking"   // the command waits for a line on standard input
 	Answered Kind = "answered" // and has it, or waits no longer
-	Shown    Kind = "shown"    // its result is a page
+
+	// Of a Change.
+	Planned Kind = "planned" // it waits for a Reply to its card, and has written nothing
+	Ended   Kind = "ended"   // with a result, a problem, or both if a part was written. After a no there is no such event
 )
 
 // An Answer is what a question takes.
@@ -131,12 +137,15 @@ const (
 
 // An Event is something that the command reports.
 type Event struct {
-	Kind   Kind            `json:"kind"`
-	Answer Answer          `json:"answer,omitzero"` // of Asking
-	Page   screen.Document `json:"page,omitzero"`   // of Shown
+	Kind   Kind   `json:"kind"`
+	Answer Answer `json:"answer,omitzero"` // of Asking
+
+	Card    *change.Card    `json:"card,omitzero"`    // of Planned
+	Result  *change.Result  `json:"result,omitzero"`  // of Ended
+	Problem *change.Problem `json:"problem,omitzero"` // of Ended
 }
 
-// maxEvent is the most bytes of an event. A page has at most some hundred rows.
+// maxEvent is the most bytes of an event. A card may name all boxes of a fleet.
 const maxEvent = 16 << 20
 
 // Read hands over each event until there are no more. A newer command may report other kinds, too.
@@ -145,11 +154,7 @@ func Read(from io.Reader, handle func(Event)) error {
 	lines.Buffer(nil, maxEvent)
 	for lines.Scan() {
 		var event Event
-		err := json.Unmarshal(lines.Bytes(), &event)
-		if err == nil {
-			err = event.Page.Check()
-		}
-		if err != nil {
+		if err := contract.DecodeLenient(lines.Bytes(), &event); err != nil {
 			return fmt.Errorf("reading an event of the command: %w", err)
 		}
 		handle(event)

@@ -2,16 +2,17 @@ package consolejob
 
 import (
 	"bytes"
+	"io"
 	"reflect"
 	"strings"
 	"testing"
 
 	"sluice/internal/contract"
-	"sluice/internal/ui/screen"
+	"sluice/internal/ui/change"
 )
 
 func TestCommandLearnsItsJob(t *testing.T) {
-	for name, purpose := range map[string]Purpose{"run": Run, "check": Check, "page": Page} {
+	for name, purpose := range map[string]Purpose{"run": Run, "check": Check, "page": Page, "change": Change} {
 		t.Run(name, func(t *testing.T) {
 			want := Job{User: contract.Token{Label: "ann", Role: contract.RoleBuild}, URL: "https://example.com/shops",
 				Purpose: purpose}
@@ -24,7 +25,7 @@ func TestCommandLearnsItsJob(t *testing.T) {
 			if err != nil || !reflect.DeepEqual(*got, want) {
 				t.Fatalf("%+v, %v", got, err)
 			}
-			if got.ShowsPage() || got.Report(Event{Kind: Accepted}) != nil {
+			if got.Report(Event{Kind: Accepted}) != nil {
 				t.Error("it reports to a console that reads no events")
 			}
 		})
@@ -33,8 +34,8 @@ func TestCommandLearnsItsJob(t *testing.T) {
 
 func TestEventOverTheLimit(t *testing.T) {
 	var pipe bytes.Buffer
-	page := screen.Document{{Text: strings.Repeat("x", maxEvent)}}
-	if err := (&Job{events: &pipe}).Report(Event{Kind: Shown, Page: page}); err != nil {
+	card := &change.Card{Title: strings.Repeat("x", maxEvent)}
+	if err := (&Job{events: &pipe}).Report(Event{Kind: Planned, Card: card}); err != nil {
 		t.Fatal(err)
 	}
 	if err := Read(&pipe, func(Event) { t.Error("it was handed over") }); err == nil {
@@ -42,17 +43,14 @@ func TestEventOverTheLimit(t *testing.T) {
 	}
 }
 
-// Whatever a page says, it stays text.
+// What was read can be reported again.
 func FuzzRead(f *testing.F) {
 	f.Add(`{"kind":"asking","answer":"text"}`)
-	f.Add(`{"kind":"shown","page":[{"Kind":"line","Text":"<script>"},{"Kind":"table"}]}`)
-	f.Add(`{"kind":"shown","page":[{"Kind":"table","Table":{"Columns":[{},{}],"Rows":[{"Cells":["<script>"]}]}}]}`)
-	f.Add(`{"page":[{"Kind":"buttons","Do":[{"Edit":true}]}]}`)
-	f.Add(`{"page":[{"Kind":"table","Table":{"Rows":[{"Chart":{"Layers":[{"Past":[1]},{"Past":[1,2]}]}}]}}]}`)
+	f.Add(`{"kind":"planned","card":{"facts":[{"name":"x","lines":["y"]}]}}`)
 	f.Fuzz(func(t *testing.T, lines string) {
 		_ = Read(strings.NewReader(lines), func(event Event) {
-			if html := event.Page.HTML(); strings.Contains(html, "<script") {
-				t.Error(html)
+			if err := (&Job{events: io.Discard}).Report(event); err != nil {
+				t.Error(err)
 			}
 		})
 	})

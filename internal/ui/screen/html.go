@@ -1,7 +1,6 @@
 package screen
 
 import (
-	"cmp"
 	"embed"
 	"fmt"
 	"html"
@@ -19,41 +18,17 @@ var Assets embed.FS
 // classes are the tones' names in the style sheet.
 var classes = map[Tone]string{Faint: "faint", Good: "good", Busy: "busy", Bad: "bad"}
 
-// A linker returns the HTML of a text that may lead somewhere.
-type linker func(to, text string) string
-
 func safe(s string) string { return html.EscapeString(phrase.Plain(s)) }
 
-// HTML returns the document as a part of a console's page.
+// HTML returns the document as a part of a page. It uses no template: package html/template makes each program that
+// links it larger by more than a megabyte, and the command goes to all boxes.
 func (d Document) HTML() string {
-	return d.html(func(to, text string) string {
-		if to == "" {
-			return safe(text)
-		}
-		return fmt.Sprintf("<a href=\"%s\">%s</a>", safe(to), safe(text))
-	})
-}
-
-// StaticHTML is HTML without links, for a page that no console answers.
-func (d Document) StaticHTML() string {
-	return d.html(func(_, text string) string { return safe(text) })
-}
-
-// html uses no template: package html/template makes each program that links it larger by more than a megabyte, and
-// the command goes to all boxes.
-func (d Document) html(link linker) string {
 	var out strings.Builder
 	level := 2 // of headings: the first is that of the page
 	for _, b := range d {
 		switch {
 		case b.Kind == tableBlock && b.Table != nil:
-			b.Table.html(&out, link)
-		case b.Kind == buttonsBlock:
-			out.WriteString("<div class=\"do\">") // a paragraph would end before a form
-			buttons(&out, b.Do)
-			out.WriteString("</div>\n")
-		case b.Kind == linkBlock:
-			fmt.Fprintf(&out, "<p>%s</p>\n", link(b.Link, b.Text))
+			b.Table.html(&out)
 		case b.Kind == verbatimBlock:
 			fmt.Fprintf(&out, "<pre>%s</pre>\n", html.EscapeString(b.Text))
 		case b.Kind == headingBlock, b.Kind == summaryBlock:
@@ -72,13 +47,13 @@ func (d Document) html(link linker) string {
 }
 
 // html writes a table. Each row is a body of its own, with its notes.
-func (t *Table) html(out *strings.Builder, link linker) {
-	used, charts, does := make([]bool, len(t.Columns)), false, false
+func (t *Table) html(out *strings.Builder) {
+	used, charts := make([]bool, len(t.Columns)), false
 	for _, r := range t.Rows {
 		for i, cell := range r.Cells {
 			used[i] = used[i] || cell != ""
 		}
-		charts, does = charts || r.Chart != nil, does || len(r.Do) > 0
+		charts = charts || r.Chart != nil
 	}
 	if len(t.Rows) == 0 {
 		return
@@ -97,18 +72,11 @@ func (t *Table) html(out *strings.Builder, link linker) {
 	if charts {
 		head(t.Past)
 	}
-	if does {
-		width++
-		out.WriteString("<td></td>")
-	}
 	out.WriteString("</tr></thead>\n")
 	for _, r := range t.Rows {
 		fmt.Fprintf(out, "<tbody class=\"%s\"><tr>", classes[r.Tone])
 		for i, c := range t.Columns {
 			cell, class := safe(r.Cells[i]), ""
-			if i == 0 {
-				cell = link(r.Link, r.Cells[i])
-			}
 			if c.Toned {
 				class = " class=\"tone\""
 				if r.Of > 0 {
@@ -121,12 +89,7 @@ func (t *Table) html(out *strings.Builder, link linker) {
 		}
 		if charts {
 			out.WriteString("<td class=\"chart\">")
-			r.Chart.html(out, link)
-			out.WriteString("</td>")
-		}
-		if does {
-			out.WriteString("<td class=\"do\">")
-			buttons(out, r.Do)
+			r.Chart.html(out)
 			out.WriteString("</td>")
 		}
 		out.WriteString("</tr>\n")
@@ -138,26 +101,11 @@ func (t *Table) html(out *strings.Builder, link linker) {
 	out.WriteString("</table>\n")
 }
 
-// buttons writes a form for each command.
-func buttons(out *strings.Builder, all []Do) {
-	for _, d := range all {
-		out.WriteString("<form method=\"post\" action=\"run\">")
-		for _, arg := range d.Args {
-			fmt.Fprintf(out, "<input type=\"hidden\" name=\"arg\" value=\"%s\">", html.EscapeString(arg))
-		}
-		if d.Edit {
-			fmt.Fprintf(out, "<input name=\"rest\" value=\"%s\" aria-label=\"%s\" autocomplete=\"off\" spellcheck=\"false\">",
-				html.EscapeString(d.Now), safe(cmp.Or(d.Args[len(d.Args)-1], "NAME=VALUE")))
-		}
-		fmt.Fprintf(out, "<button>%s</button></form>", safe(d.Text))
-	}
-}
-
 // maxLayers is how many layers have a colour of their own.
 const maxLayers = 4
 
 // html says what the layers are now, and draws them, the first at the bottom.
-func (c *Chart) html(out *strings.Builder, link linker) {
+func (c *Chart) html(out *strings.Builder) {
 	if c == nil || len(c.Layers) == 0 {
 		return
 	}
@@ -173,7 +121,7 @@ func (c *Chart) html(out *strings.Builder, link linker) {
 	out.WriteString("<ul>")
 	for n, l := range c.Layers {
 		if l.Text != "" { // otherwise it is of the past
-			fmt.Fprintf(out, "<li class=\"layer%d\">%s</li>", min(n, maxLayers-1), link(l.Link, l.Text))
+			fmt.Fprintf(out, "<li class=\"layer%d\">%s</li>", min(n, maxLayers-1), safe(l.Text))
 		}
 	}
 	out.WriteString("</ul>")

@@ -29,10 +29,8 @@ type Row struct {
 	Notes []string // stand below the row, and say more
 
 	// For a browser.
-	Link     string // of the first cell
-	Done, Of int    // how far something has come, before the text of the toned cell
+	Done, Of int // how far something has come, before the text of the toned cell
 	Chart    *Chart
-	Do       []Do
 }
 
 const (

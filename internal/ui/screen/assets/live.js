@@ -1,44 +1,73 @@
-// Looks every two seconds whether there is news, and puts it in the place of the old. Without this script the page
-// has a link to look again.
+// Looks every two seconds whether there is news, and changes only what differs: so the focus, what is unfolded and what
+// is typed stay. Without this script the page has a link to look again.
 "use strict";
 const main = document.querySelector("main[data-live]");
-const key = (e) => e.href ?? e.closest("form")?.innerHTML + e.outerHTML;
+// In ms. A tab in the background looks, too: it still has its title and icon.
+const every = 2_000, unseenEvery = 20_000, patience = 10_000;
 
-// busy says that somebody types, or has marked something to copy it. Only a field has a default value.
-function busy() {
-  const at = document.activeElement;
-  return document.hidden || !getSelection().isCollapsed || at.value !== (at.defaultValue ?? at.value);
+const key = (node) => node?.id || node?.dataset?.key;
+
+// update makes an element like another one. Children are told apart by their keys: else a button that has the focus
+// might become another one.
+function update(old, next) {
+  if (old.isEqualNode(next)) return;
+  if (old.nodeType !== Node.ELEMENT_NODE) return void (old.nodeValue = next.nodeValue);
+  for (const name of new Set([...old.getAttributeNames(), ...next.getAttributeNames()])) {
+    const value = next.getAttribute(name);
+    if (name === "open" || value === old.getAttribute(name)) continue;
+    if (value === null) old.removeAttribute(name);
+    else old.setAttribute(name, value);
+  }
+  const wanted = [...next.childNodes], keys = new Set(wanted.map(key));
+  for (const node of [...old.children]) if (key(node) && !keys.has(key(node))) node.remove();
+  let at = old.firstChild;
+  for (const node of wanted) {
+    let same = at;
+    while (key(node) && same && key(same) !== key(node)) same = same.nextSibling;
+    if (!same || key(same) !== key(node) || same.nodeName !== node.nodeName) {
+      old.insertBefore(node, at);
+      continue;
+    }
+    while (at !== same) [at] = [at.nextSibling, at.remove()];
+    update(same, node);
+    at = same.nextSibling;
+  }
+  while (at) [at] = [at.nextSibling, at.remove()];
 }
 
-// old says since when there is no answer. What it stands on looks as good as new.
-const patience = 10_000; // ms
-let heard = new Date();
-function old() {
-  if (new Date() - heard < patience || main.querySelector("[data-old]")) return;
-  const p = document.createElement("p");
-  p.dataset.old = p.className = "bad";
+// unanswered says since when there is no answer. What it stands on looks as good as new, and so would the tab.
+let heard = new Date(), asked; // the first request since then. A laptop that has slept has made none
+function unanswered() {
+  if (new Date() - asked < patience || document.getElementById("unanswered")) return;
+  const p = Object.assign(document.createElement("p"), { id: "unanswered", className: "notice trouble bad" });
   p.role = "alert";
   p.textContent = `There has been no answer since ${heard.toLocaleTimeString()}. What you see is from then.`;
   main.prepend(p);
+  document.title = "No answer · Sluice";
+  icon(document).href = icon(document).href.split("?")[0];
 }
+
+const icon = (page) => page.querySelector("link[rel=icon]");
 
 let looking = false;
 async function look() {
-  if (looking) return old();
-  if (busy()) return;
+  if (looking) return unanswered();
+  if (document.hidden && new Date() - heard < unseenEvery) return;
   looking = true;
+  asked ??= new Date();
   try {
     const answer = await fetch(location.href, { cache: "no-store", credentials: "same-origin" });
-    const next = new DOMParser().parseFromString(await answer.text(), "text/html").querySelector("main");
-    if (answer.status === 403 && next) location.reload(); // to sign in
-    if (!answer.ok || !next) return old();
+    if (answer.redirected) return location.assign(answer.url);
+    const page = new DOMParser().parseFromString(await answer.text(), "text/html"), next = page.querySelector("main");
+    if (answer.status === 403 && next) return location.reload(); // to sign in
+    if (!next || !answer.ok && answer.status !== 404) return unanswered();
     heard = new Date();
-    if (busy()) return;
+    asked = undefined;
+    document.title = page.title;
+    update(icon(document), icon(page));
     if (!next.hasAttribute("data-live")) clearInterval(timer);
-    if (next.innerHTML === main.innerHTML) return;
-    const at = main.contains(document.activeElement) ? key(document.activeElement) : undefined;
-    main.replaceChildren(...next.childNodes);
-    if (at) [...main.querySelectorAll("a, button, input")].find((e) => key(e) === at)?.focus({ preventScroll: true });
-  } catch { old(); } finally { looking = false; }
+    update(main, next);
+  } catch { unanswered(); } finally { looking = false; }
 }
-const timer = main ? setInterval(look, 2000) : 0;
+const timer = main ? setInterval(look, every) : 0;
+document.addEventListener("visibilitychange", () => main?.hasAttribute("data-live") && look());
