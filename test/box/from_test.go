@@ -21,7 +21,9 @@ func TestPythonApplication(t *testing.T) {
 		printf '%s\n' 'import os, flask' 'app = flask.Flask(__name__)' '@app.route("/")' \
 			'def page(): return "one " + os.getenv("GREETING", "") + flask.__file__' >shop/app.py
 		/usr/bin/python3 -m venv --without-pip shop/.venv; cp -r packages/. shop/.venv/lib/python3*/site-packages
-		sluice bundle -from shop -o shop.tar.zst
+		sluice bundle -from shop
+		sed -i 's/"pass_within": "1m"/`+Quick+`/' shop-bundle/manifest.json
+		sluice bundle shop-bundle -o shop.tar.zst
 		sluice update -file shop.tar.zst -yes`)
 	const answers = "curl -sf http://127.0.0.1:8000/ | grep -x "
 	awaits(t, b, answers+"'one /opt/sluice/shop/current/site-packages/flask/__init__.py'; test -e /opt/sluice/shop/good")

@@ -212,7 +212,15 @@ func TestEachChangeThroughTheAPI(t *testing.T) {
 			func(changes.Result) bool { return w.promoted() == "1" }},
 		{"invite", changes.Request{Action: changes.Invite, Name: "shop-7", Expires: "2d"}, nil, func(r changes.Result) bool {
 			w.machine("shop-7").enrolls(r.Secret)
-			return true
+			// The console accepts it by itself. That must be over before the next rows compare the store.
+			w.await("the invitation to be spent", func() bool {
+				list, err := later(w.op).Invitations(t.Context())
+				w.must(err)
+				return slices.ContainsFunc(slices.Collect(maps.Values(list.Invitations)), func(i contract.Invitation) bool {
+					return i.Ended == contract.InvitationUsed
+				})
+			})
+			return w.accepted()["shop-7"]
 		}},
 		{"forget", changes.Request{Action: changes.Forget, Name: "shop-2"}, nil,
 			func(changes.Result) bool { return !w.accepted()["shop-2"] }},

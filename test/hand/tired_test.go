@@ -215,7 +215,7 @@ func TestSetWaits(t *testing.T) {
 	operator.reads("[y/N]")
 	tells(t, operator.text())
 	operator.types("y\n")
-	operator.reads(string(reason.Unseen)) // it waits for the box
+	operator.reads("STATE") // the table of the boxes that it waits for
 	shown, err := later(w.op).Head(t.Context(), contract.Target{Component: "box", Channel: "stable"})
 	w.must(err)
 	runs["box"] = contract.ComponentStatus{Channel: "stable", Running: string(shown.Payload.Current.Version)}

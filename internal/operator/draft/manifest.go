@@ -75,7 +75,8 @@ func (d *draft) manifest(ctx context.Context, program string) error {
 	}
 	if strings.Contains(d.start, portValue) {
 		add("values", d.listening())
-		add("gate", `{"probes": [{"tcp": "127.0.0.1:`+portValue+`"}]}`)
+		// Python compiles all modules at each start, since nothing may write to a release. A small box takes long for it.
+		add("gate", `{"pass_within": "1m", "probes": [{"tcp": "127.0.0.1:`+portValue+`"}]}`)
 	}
 	return d.write(strings.NewReader("{\n"+strings.Join(lines, ",\n")+"\n}\n"), contract.ManifestName, 0o644)
 }
