@@ -11,6 +11,7 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/operator/verb"
 	"sluice/internal/program"
+	"sluice/internal/status"
 	"sluice/internal/token"
 	"sluice/internal/ui/change"
 )
@@ -113,6 +114,10 @@ func leftToDo(plan *verb.ForgetPlan) (all []string) {
 		all = append(all, fmt.Sprintf("%s has granted access to %s, who is %s.", plan.Label, user.Label, user.Role)+
 			hint(" To revoke it: sluice forget "+string(user.Label)))
 	}
+	if len(plan.OpenInvitations) > 0 {
+		all = append(all, fmt.Sprintf("These invitations stay open, and %s may have made them: %s.", plan.Label,
+			status.Some(plan.OpenInvitations))+hint(" 'sluice invite -plan' lists them, and 'sluice forget' withdraws one."))
+	}
 	for _, key := range plan.Secrets {
 		how := hint(fmt.Sprintf("sluice set %s -secret -channel %s", key, plan.Kind))
 		all = append(all, "It could read a secret. Change it: "+cmp.Or(how, key))
@@ -138,5 +143,6 @@ func showForgetEffects(out output, plan *verb.ForgetPlan) error {
 	}
 	return out.result(map[string]any{"schema": contract.One, "label": plan.Label, "box": plan.Box,
 		"user": plan.User != nil, "invitation": plan.Invited,
-		"secrets": append([]string{}, plan.Secrets...), "granted": granted})
+		"secrets": append([]string{}, plan.Secrets...), "granted": granted,
+		"open_invitations": append([]contract.Label{}, plan.OpenInvitations...)})
 }

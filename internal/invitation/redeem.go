@@ -150,6 +150,10 @@ func (r *redeemer) holderOf(ctx context.Context, key string) (holder, error) {
 	case theirs.Label == own.Label && theirs.Equal(own.BoxKeys) && theirs.Token == own.Token:
 		r.said = there
 		r.signed = object.Data
+		// Its token counts from that time. One in the future would outdo each denial until then.
+		if !object.At.IsZero() && there.PromotedAt.After(object.At) {
+			r.said.PromotedAt = contract.At(object.At)
+		}
 		return itself, nil
 	}
 	return rival, nil

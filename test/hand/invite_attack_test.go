@@ -30,6 +30,8 @@ type intruder struct {
 	key                      ed25519.PrivateKey // his own
 	used, withdrawn, forMany invitation.Ticket
 	once                     map[string][]byte // the lists, from when all invitations were open
+	ahead                    time.Duration     // of his clock
+	token                    [token.Size]byte
 }
 
 func (i *intruder) keys() contract.BoxKeys {
@@ -41,8 +43,8 @@ func (i *intruder) keys() contract.BoxKeys {
 
 func (i *intruder) enrolment(label contract.Label, key ed25519.PrivateKey) []byte {
 	said := contract.Enrolment{Envelope: contract.One, Deployment: i.op.Trust.Document.Deployment,
-		PromotedAt: contract.At(time.Now()), Payload: contract.EnrolmentPayload{Label: label, BoxKeys: i.keys(),
-			Token: token.Hash(token.Text([token.Size]byte{}))}}
+		PromotedAt: contract.At(time.Now().Add(i.ahead)), Payload: contract.EnrolmentPayload{Label: label, BoxKeys: i.keys(),
+			Token: token.Hash(token.Text(i.token))}}
 	return trust.Sign(contract.EnrolmentLadder, said.Encode(), key).Encode()
 }
 
@@ -134,6 +136,15 @@ func TestWhoGetsNoBoxAccepted(t *testing.T) {
 			w.put(contract.BoxesKey, boxes)
 			i.claims("kiosk", open.Key)
 		},
+		"one of a stolen key, which he hides while that is removed": func() {
+			stolen, _ := w.keypair("stolen")
+			w.trustIs([]string{w.own()}, nil, []string{"add", stolen + ".pub"})
+			open := w.ticket("kiosk", "-key", stolen+".key")
+			w.invite("other") // so the operator's key has signed the list
+			w.must(w.store.Delete(t.Context(), contract.InvitationsKey))
+			w.trustIs([]string{w.own()}, nil, []string{"remove", stolen + ".pub"})
+			i.claims("kiosk", open.Key)
+		},
 		"a used one, after its box is forgotten": func() {
 			w.ok("sluice", "forget", "shop", "-yes")
 			i.putsOldListsBack()
@@ -171,7 +182,7 @@ func TestAUsedInvitationOpensNoDoor(t *testing.T) {
 	g := w.behindOwnDoor()
 	i := &intruder{world: w, used: w.ticket("shop"), forMany: w.ticket("lab", "-uses", "1")}
 	identity := store.IdentityIn(w.machine("shop").enrolls(i.used.Text()).root.Path(layout.Identity, ""))
-	w.write("token", token.Text([token.Size]byte{}), 0o600)
+	w.write("token", token.Text(i.token), 0o600)
 	door := g.store(func(name string) string {
 		return map[string]string{store.TokenFile: filepath.Join(w.dir, "token"), store.CAFile: identity(name)}[name]
 	})
@@ -203,6 +214,16 @@ func TestAUsedInvitationOpensNoDoor(t *testing.T) {
 		if w.ok("sluice", after...); getsIn(i.forMany, "his") {
 			t.Errorf("the last use can be had again, after %s", after)
 		}
+	}
+	i.ahead = time.Hour
+	i.token[0]++
+	w.write("token", token.Text(i.token), 0o600)
+	rack := w.ticket("rack", "-uses", "1")
+	if !getsIn(rack, "early") {
+		t.Fatal("a box whose clock is ahead does not get in")
+	}
+	if w.ok("sluice", "token", "early", "-deny"); getsIn(rack, "early") {
+		t.Error("an enrolment with a time in the future has undone a denial")
 	}
 }
 

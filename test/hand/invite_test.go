@@ -428,6 +428,23 @@ func TestAConsoleAcceptsInvitedBoxes(t *testing.T) {
 	}
 }
 
+func TestPeopleAndInvitations(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.token("ann", "-role", "owner")
+	if status, _ := run(t, "sluice", "invite", "ann"); status == 0 {
+		t.Error("a box gets the name of a person")
+	}
+	w.invite("shop")
+	w.invite("till", "-expires", "1ms")
+	var result struct {
+		Open []string `json:"open_invitations"`
+	}
+	if _, said := w.decode(&result, "forget", "ann", "-yes", "-json"); fmt.Sprint(result.Open) != "[shop]" {
+		t.Errorf("what an owner may have left open is %q: %s", result.Open, said)
+	}
+}
+
 // The guide's policies suffice, for a box with credentials of its own and for a door.
 func TestInvitationsInABucket(t *testing.T) {
 	t.Parallel()

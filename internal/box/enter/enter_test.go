@@ -179,6 +179,16 @@ func TestAVolumeThatTheImageLacksIsItsUsers(t *testing.T) {
 	}
 }
 
+func TestAVolumeBehindALinkHidesNoOtherMount(t *testing.T) {
+	root := openTree(t)
+	must(t, root.Mkdir("var", 0o755), root.Symlink("../run", "var/run"))
+	binds := []container.Bind{{Target: "/var/run"}, {Target: secretsFolder}, {Target: ownFolder}}
+	must(t, sortBinds(root, binds))
+	if binds[0].Target != "/run" {
+		t.Errorf("%+v", binds)
+	}
+}
+
 func TestPlacesThatAreNoVolumes(t *testing.T) {
 	root, state := openTree(t), t.TempDir()
 	must(t, root.Symlink("/", "top"), root.Symlink(ownProgram, "data"), os.Chmod(state, 0o700))

@@ -114,8 +114,23 @@ func prepare(root *os.Root, work, self string, o container.Options) ([]container
 			return nil, mistaken("-volume %s:%s: %w", b.Source, b.Target, err)
 		}
 	}
+	return binds, sortBinds(root, binds)
+}
+
+// sortBinds puts parents first. nspawn sorts by the names that it is given, so those must have no links: /var/run leads
+// to /run, and would be mounted over the secrets and over this program.
+func sortBinds(root *os.Root, binds []container.Bind) error {
+	for i, b := range binds {
+		name, err := resolve(root, b.Target)
+		if err != nil {
+			return err
+		}
+		if !strings.HasPrefix(b.Target, "/run/") { // nspawn hides the links that the image has there
+			binds[i].Target = filepath.Join("/", name)
+		}
+	}
 	slices.SortStableFunc(binds, func(a, b container.Bind) int { return cmp.Compare(a.Target, b.Target) })
-	return binds, nil
+	return nil
 }
 
 // dropped are the capabilities that nspawn grants by default, without the kept ones. dropRights does not suffice: it is

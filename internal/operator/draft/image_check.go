@@ -70,6 +70,9 @@ func checkImageUnit(m contract.Manifest, name string, options unit.Opts, config 
 	case len(run.Volumes) > 0 && (last("StateDirectory") == "" ||
 		strings.TrimLeft(last("StateDirectoryMode"), "0") != "700"):
 		return errors.New("its volumes take StateDirectory=, with StateDirectoryMode=0700: add them")
+	case last("RestrictNamespaces") == "":
+		return errors.New("in a user namespace the image would get all capabilities: add RestrictNamespaces=~user, or " +
+			"RestrictNamespaces=no if it needs one")
 	case o.Network != container.HostNetwork && !denies:
 		return fmt.Errorf("the image is kept to loopback, which takes the lines %q: add them, or make the folder again with "+
 			"-network host", loopbackDirectives)

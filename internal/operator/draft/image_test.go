@@ -242,6 +242,7 @@ func TestMistakesWithImages(t *testing.T) {
 		"a secret that it lacks":  withUnit("enter run", "enter run -env-secret PASSWORD"),
 		"another user":            withUnit("Type=exec", "Type=exec\nDynamicUser=yes"),
 		"no folder to run in":     withUnit("RuntimeDirectory=web-container", ""),
+		"no guard of its rights":  withUnit("RestrictNamespaces=~user", ""),
 		"no guard of its network": withUnit("IPAddressDeny=any", ""),
 		"volumes that all can enter": withUnit("StateDirectoryMode=0700",
 			"ExecStart=\nExecStart=/opt/sluice/web/current/lib/image/enter run -volume /data"),

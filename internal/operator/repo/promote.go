@@ -71,6 +71,11 @@ func (r *Repo) Amend(ctx context.Context, head Head, setup contract.Release, rol
 		strand: true}) // it needs no more of a box than the pointer that it replaces
 }
 
+// MayAmend returns an error if Amend would refuse these keys.
+func (s *Snapshot) MayAmend(head Head) error {
+	return cmp.Or(s.Signs(head.Target()), s.checkNotDelegated(head))
+}
+
 // IsAmended reports whether Amend has written the pointer.
 func (head Head) IsAmended() bool {
 	audit := head.Payload.Audit

@@ -95,9 +95,10 @@ func (s *Snapshot) sign(ctx context.Context, head Head, c change) (next contract
 	if err != nil {
 		return next, nil, err
 	}
-	if action == "" && !c.decided && s.Delegated(head) {
-		return next, nil, outcome.Config("%s on %s was promoted with a key that is only for it: refresh it with that key, "+
-			"or promote it yourself", t.Component, t.Channel)
+	if action == "" && !c.decided {
+		if err := s.checkNotDelegated(head); err != nil {
+			return next, nil, err
+		}
 	}
 	next.Deployment = s.Trust.Document.Deployment
 	next.Trust = s.Trust.Number
@@ -107,7 +108,7 @@ func (s *Snapshot) sign(ctx context.Context, head Head, c change) (next contract
 			To: string(next.Payload.Current.Version), Actor: s.Actor, At: next.PromotedAt, Op: c.op}
 		next.Payload.Audit = append([]contract.Audit{entry}, next.Payload.Audit...)
 	}
-	if data, err = s.fit(&next); err != nil {
+	if data, err = s.signWithinLimit(&next); err != nil {
 		return next, nil, err
 	}
 	if !c.strand {
@@ -120,6 +121,16 @@ func (s *Snapshot) sign(ctx context.Context, head Head, c change) (next contract
 		return next, nil, fmt.Errorf("%s on %s stays as it is: %w", t.Component, t.Channel, err)
 	}
 	return next, data, nil
+}
+
+// checkNotDelegated keeps the promote of a key for one channel from being signed again unasked: it would outlast that
+// key's removal.
+func (s *Snapshot) checkNotDelegated(head Head) error {
+	if !s.Delegated(head) {
+		return nil
+	}
+	return outcome.Config("%s on %s was promoted with a key that is only for it: refresh it with that key, or promote it "+
+		"yourself", head.Component, head.Channel)
 }
 
 // promoteTime returns the time for the next promote: the planned one, or now. It is newer than the last, even if this
@@ -195,9 +206,9 @@ func (s *Snapshot) readBack(ctx context.Context, head Head, next contract.Pointe
 		last.Actor, what, found.Payload.Current.Version)
 }
 
-// fit signs a pointer. If it is too large for a box to read, fit drops the oldest
+// signWithinLimit signs a pointer. If it is too large for a box to read, it drops the oldest
 // entries, those of the audit first.
-func (s *Snapshot) fit(p *contract.Pointer) ([]byte, error) {
+func (s *Snapshot) signWithinLimit(p *contract.Pointer) ([]byte, error) {
 	p.Payload.History = p.Payload.History[:min(len(p.Payload.History), contract.MaxHistory)]
 	p.Payload.Audit = p.Payload.Audit[:min(len(p.Payload.Audit), contract.MaxAudit)]
 	for {

@@ -23,22 +23,19 @@ type signedAgain struct {
 // stay: they get nobody accepted, and an image may hold one.
 func (p *Publication) signInvitations(ctx context.Context) error {
 	object, err := p.Store.Get(ctx, contract.InvitationsKey, contract.MaxInvitationsSize, "")
-	if store.IsNotExist(err) {
-		return nil
-	}
-	if err != nil {
+	if err != nil && !store.IsNotExist(err) {
 		return err
 	}
-	list, untrusted := p.Set.Invitations(object.Data)
-	if untrusted != nil {
-		if list, err = p.before.Invitations(object.Data); err != nil { // it says nothing, before and after
-			return nil
-		}
+	// A thief may hide the store's list now. Later verbs would go by this machine's copy, and find all still open.
+	kept, _ := p.Home.Copy(contract.InvitationsKey)
+	list, staysTrusted := p.newestInvitations(object.Data, kept)
+	if list.PromotedAt.IsZero() {
+		return nil
 	}
 	if p.removesSigner() {
 		p.withdrawInvitations(list.Payload.Invitations)
 	}
-	if untrusted == nil && len(p.Withdrawn) == 0 {
+	if staysTrusted && len(p.Withdrawn) == 0 {
 		return nil
 	}
 	list.PromotedAt = contract.At(list.PromotedAt.Add(1))
@@ -47,6 +44,22 @@ func (p *Publication) signInvitations(ctx context.Context) error {
 		return outcome.Config("the list of invitations must be signed again: %w. Use -key to give the keys for that", err)
 	}
 	return nil
+}
+
+// newestInvitations returns the newest of some signed lists that is trusted before or after the publication.
+func (p *Publication) newestInvitations(signed ...[]byte) (newest contract.Invitations, staysTrusted bool) {
+	for _, data := range signed {
+		list, err := p.Set.Invitations(data)
+		stays := err == nil
+		if !stays {
+			list, err = p.before.Invitations(data)
+		}
+		if err == nil && list.PromotedAt.After(newest.PromotedAt.Time) {
+			newest = list
+			staysTrusted = stays
+		}
+	}
+	return newest, staysTrusted
 }
 
 func (p *Publication) removesSigner() bool {
@@ -75,7 +88,7 @@ func (p *Publication) writeInvitations(ctx context.Context) error {
 		return nil
 	}
 	_, err := store.PutBytes(ctx, p.Store, contract.InvitationsKey, p.invitations.data,
-		store.Condition{IfMatch: p.invitations.etag})
+		store.Condition{IfMatch: p.invitations.etag, IfNone: p.invitations.etag == ""})
 	if err == nil {
 		_, err = p.Under(p.Set).Invitations(ctx) // which this machine then remembers
 	}

@@ -33,6 +33,9 @@ func shareSecrets(ctx context.Context, r *repo.Repo, kind contract.Channel, boxe
 	if lasts, err := changeLasts(ctx, s, before, boxes); lasts || err != nil {
 		return false, err
 	}
+	if err := s.MayAmend(before.Head); err != nil { // before the upload: a console tries again and again
+		return false, err
+	}
 	upload, scratch, err := encryptAgain(ctx, s, before)
 	defer os.RemoveAll(scratch)
 	if err != nil {

@@ -35,6 +35,8 @@ type ForgetPlan struct {
 	Stopped []status.Rollout // that it has stopped as a witness. They are paused instead
 	User    *contract.Token  // nil if there is none
 	Granted []contract.Token // the users whom that one has let in
+	// OpenInvitations are those of other names, if the user could have made them. They would outlast the user's access.
+	OpenInvitations []contract.Label
 
 	snapshot *repo.Snapshot
 }
@@ -59,6 +61,14 @@ func (f Forget) Plan(ctx context.Context, s *repo.Snapshot) (*ForgetPlan, error)
 		return nil, err
 	}
 	p.Invited = len(openNamed(invitations, f.Label)) > 0
+	if p.User != nil && p.User.Role == contract.RoleOwner {
+		for _, i := range invitations.Invitations {
+			if i.Ended == "" && i.Terms.Name != f.Label && s.Now().Before(i.Terms.ExpiresAt.Time) {
+				p.OpenInvitations = append(p.OpenInvitations, i.Terms.Name)
+			}
+		}
+		slices.Sort(p.OpenInvitations)
+	}
 	unknown := checkKnown(ctx, s, f.Label)
 	if unknown != nil && p.User == nil && !p.Invited {
 		return nil, unknown

@@ -121,6 +121,10 @@ func (i Invite) checkName(ctx context.Context, s *repo.Snapshot, open []contract
 		return outcome.Explain(err, outcome.InputName, "there is an invitation %s for many boxes already: choose another "+
 			"name, or withdraw it", i.Name)
 	}
+	if user, err := findUser(ctx, s.Home, i.Name); err != nil || user != nil {
+		return cmp.Or(err, outcome.About(outcome.InputName, outcome.Guide("a user of the console is called %s, and to forget "+
+			"one would forget both: choose another name", i.Name)))
+	}
 	roster, err := s.Roster(ctx)
 	if err != nil {
 		return err

@@ -44,8 +44,8 @@ func (c *Console) propose(ctx context.Context, who visitor, url string, r change
 	if err != nil {
 		return change.State{}, err
 	}
-	if c.setsSecretInClear(ctx, who, r) {
-		return change.State{}, errSecretInClear
+	if err := c.checkNoSecretInClear(ctx, who, r); err != nil {
+		return change.State{}, err
 	}
 	if c.sharesName(ctx, who, r) {
 		return change.State{}, errSharedName
@@ -73,27 +73,27 @@ func (c *Console) propose(ctx context.Context, who visitor, url string, r change
 	return state, nil
 }
 
-// setsSecretInClear reports whether a request would put a secret among the arguments of a process. The command refuses
+// checkNoSecretInClear refuses a request that may put a secret among the arguments of a process. The command refuses
 // that too, but by then all users of this machine could have read it.
-func (c *Console) setsSecretInClear(ctx context.Context, who visitor, r change.Request) bool {
+func (c *Console) checkNoSecretInClear(ctx context.Context, who visitor, r change.Request) error {
 	if r.Action != change.Set || r.Value == "" {
-		return false
+		return nil
 	}
 	reading, err := c.reading(ctx, who)
-	return err == nil && reading.IsSecret(r.Name)
+	if err == nil && reading.IsSecret(r.Name) {
+		return errSecretInClear
+	}
+	return err
 }
 
-// sharesName reports whether a request would give a new box the name of a person, or a new person that of a box.
+// sharesName reports whether a request would give a new person the name of a box.
 func (c *Console) sharesName(ctx context.Context, who visitor, r change.Request) bool {
-	if r.Action != change.Invite && r.Action != change.Token {
+	if r.Action != change.Token {
 		return false
 	}
 	name := contract.Label(r.Name)
 	tokens, _ := c.tokens(ctx, who.fleet) // the command says what is wrong with them
 	isPerson := slices.ContainsFunc(fleet.People(tokens), func(p fleet.Person) bool { return p.Name == name })
-	if r.Action == change.Invite {
-		return isPerson
-	}
 	reading, err := c.observer(who.fleet).Latest() // people are let in without the store
 	return !isPerson && err == nil && reading.HasBox(name)
 }

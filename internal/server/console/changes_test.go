@@ -59,7 +59,7 @@ func TestAChangeIsItsMakers(t *testing.T) {
 	for _, who := range []visitor{bob, demoted, elsewhere} {
 		_, _, unread := d.console.changeOf(who, id)
 		_, undecided := d.console.decide(t.Context(), who, id, true)
-		if unread == nil || undecided == nil {
+		if unread == nil || undecided == nil || d.console.ownJob(who, id) != nil {
 			t.Errorf("%+v: %v, %v", who, unread, undecided)
 		}
 	}

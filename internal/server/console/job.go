@@ -214,12 +214,13 @@ func (c *Console) makesWay(who visitor) bool {
 	return true
 }
 
-// ownJob returns a job to whoever has ordered it, and notes that they are still there; nil if there is no such.
+// ownJob returns a job to whoever has ordered it, and notes that they are still there; nil if there is no such. Its
+// output may have tokens and logs, so whoever has lost the role has lost the job.
 func (c *Console) ownJob(who visitor, id string) *job {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	j := c.jobs[id]
-	if j == nil || j.who.Label != who.Label || j.who.fleet != who.fleet {
+	if j == nil || j.who.Label != who.Label || j.who.fleet != who.fleet || !who.Role.Includes(j.who.Role) {
 		return nil
 	}
 	j.seen = time.Now()
