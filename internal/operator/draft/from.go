@@ -49,7 +49,7 @@ func From(ctx context.Context, request Request) (Result, error) {
 func fromOn(ctx context.Context, host contract.Platform, disk *durable.Disk, request Request) (Result, error) {
 	d := &draft{version: string(request.Version), host: host, platform: host, moved: map[string]string{},
 		defaults: map[string]string{}}
-	name := request.Source
+	name, _ := filepath.Abs(request.Source) // "." has no name
 	if image.Is(request.Source) {
 		var err error
 		if d.source, err = image.Open(ctx, request.Source, filepath.Dir(filepath.Clean(request.Folder))); err != nil {
@@ -124,7 +124,7 @@ func (d *draft) inspectFolder() (exists bool, _ error) {
 	in, _ := filepath.Abs(source)
 	if to, err := filepath.Abs(folder); err != nil || strings.HasPrefix(to, in+"/") { // it would copy itself
 		return false, outcome.Guide("%q would be in %q itself: choose another place, such as 'sluice bundle -from "+
-			"%[2]s ../%[3]s'", folder, source, name)
+			"%[2]s ../%[3]s'", folder, source, string(name)+FolderSuffix)
 	} else if to == in {
 		return false, outcome.Guide("%q can't be made of itself: to pack it, run 'sluice bundle %[1]s'", folder)
 	}

@@ -54,7 +54,8 @@ func checkImageUnit(m contract.Manifest, name string, options unit.Opts, config 
 	for _, volume := range o.Volumes {
 		if !slices.Contains(volumePaths(run.Volumes), volume) {
 			return fmt.Errorf("an earlier image had the volume %.*q, and this one may look for its data elsewhere. Find out "+
-				"how its authors upgrade; then add -volume with that path to ExecStart=, right after 'run'", maxShown, volume)
+				"how its authors upgrade; then add -volume with that path to ExecStart=, right after 'run'. If no box has "+
+				"run that image, take the path out of %s", maxShown, volume, container.SourceFile)
 		}
 	}
 	restart, _ := m.RestartOf(name)

@@ -279,6 +279,12 @@ func TestAVolumeThatMoves(t *testing.T) {
 	u.edits(imageUnitFile, "enter run", "enter run -volume /db/data")
 	_, err := u.builds("")
 	u.check(err)
+
+	u.edits(container.SourceFile, `"/db",`, "") // the user stays with 17 after all
+	u.publishes("17.1", "two", v1.Config{Volumes: map[string]struct{}{"/db/data": {}}})
+	u.version()
+	_, err = u.builds("")
+	u.check(err)
 }
 
 func TestAnOriginThatAnEditorHasSaved(t *testing.T) {

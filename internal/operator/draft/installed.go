@@ -118,6 +118,17 @@ func (d *draft) tree(ctx context.Context, source string) error {
 // service matches the line that begins the section. Comments may name it, too.
 var service = regexp.MustCompile(`(?m)^\[Service\][ \t]*\n`)
 
+// withLines adds lines where the section of a service begins, so that the unit's own override them.
+func withLines(text string, lines ...string) string {
+	if at := service.FindStringIndex(text); at != nil {
+		return text[:at[1]] + strings.Join(lines, "\n") + "\n" + text[at[1]:]
+	}
+	return text
+}
+
+// distPackages is where a bundle has the Python modules of a Debian package.
+const distPackages = "lib/python3/dist-packages"
+
 // adapt changes a unit of a package: its paths, and what the package's scripts would have made. It returns the
 // program of the bundle that the unit starts.
 func (d *draft) adapt(file string, kept map[string][]string) (program string, _ error) {
@@ -149,11 +160,13 @@ func (d *draft) adapt(file string, kept map[string][]string) (program string, _ 
 			return "", err
 		}
 	}
+	if hasFiles(filepath.Join(d.dir, distPackages)) {
+		text = withLines(text, "Environment=PYTHONPATH="+d.at(distPackages))
+		d.say("its units have a PYTHONPATH for the modules in %s", distPackages)
+	}
 	if len(more) > 0 {
 		slices.Sort(more)
-		if at := service.FindStringIndex(text); at != nil {
-			text = text[:at[1]] + strings.Join(more, "\n") + "\n" + text[at[1]:]
-		}
+		text = withLines(text, more...)
 		d.say("units/%s has %s now, since no script of the package runs on boxes", filepath.Base(file),
 			strings.Join(more, ", "))
 	}

@@ -99,6 +99,8 @@ func (s *survey) firstMoved(rel string) string {
 var (
 	// inEtc matches the paths at which a program looks for its settings.
 	inEtc = regexp.MustCompile(`(?:^|[^\w./])(/etc/[A-Za-z0-9_.@+/-]*[A-Za-z0-9_])`)
+	// demandsPath matches the directives with which a unit does not start unless a path is there (systemd.unit(5)).
+	demandsPath = regexp.MustCompile(`^(Condition|Assert)(Path|File|Directory)`)
 	// ofSystem matches those that every machine has, and the programs of that kind.
 	ofSystem = regexp.MustCompile(`^/etc/(passwd|group|shadow|hosts|hostname|services|fstab|machine-id|localtime|` +
 		`os-release|(resolv|nsswitch)\.conf|default|ssl(/certs.*)?|init\.d.*|systemd.*)$|` +
@@ -114,7 +116,7 @@ func (s *survey) inspectOption(unitName, directive, value string) {
 			"folder, and give the folder", unitName, program)
 	}
 	if optional || !strings.HasPrefix(directive, "Exec") && !strings.HasPrefix(directive, "Environment") &&
-		(directive != "ConditionPathExists" || strings.HasPrefix(value, "!")) {
+		(!demandsPath.MatchString(directive) || strings.HasPrefix(value, "!")) {
 		return
 	}
 	for _, found := range inEtc.FindAllStringSubmatch(value, -1) {

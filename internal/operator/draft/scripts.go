@@ -14,6 +14,7 @@ import (
 
 	"sluice/internal/contract"
 	"sluice/internal/durable"
+	"sluice/internal/phrase"
 )
 
 // The scripts of a package don't run on boxes. A service that gives up root by itself needs the account and the folders
@@ -118,5 +119,22 @@ func (d *draft) scripted(source string) error {
 	}
 	d.say(`boxes get %s, from %s. If the service's data is to go back with a release, list its folder in "data"`,
 		strings.Join(folders, ", "), contract.TmpfilesFolder)
+	if nested := foldersIn(source, folders); len(nested) > 0 { // an unpacked package does not tell their owners
+		d.say("boxes don't get %s. If the service needs that, add a line to %s, with the owner and mode that 'dpkg-deb -c "+
+			"FILE' shows", phrase.Some(nested, maxNamed), contract.TmpfilesFolder)
+	}
 	return d.write(strings.NewReader(lines), contract.TmpfilesFolder+d.name+"-folders.conf", 0o644)
+}
+
+// foldersIn returns the folders that a package has in some of its folders.
+func foldersIn(source string, parents []string) (found []string) {
+	for _, parent := range parents {
+		entries, _ := os.ReadDir(filepath.Join(source, parent))
+		for _, e := range entries {
+			if e.IsDir() {
+				found = append(found, path.Join(parent, e.Name()))
+			}
+		}
+	}
+	return found
 }
