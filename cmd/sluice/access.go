@@ -96,10 +96,7 @@ func (a *access) repoOf(ctx context.Context, h *profile.Home) (*repo.Repo, error
 		return nil, err
 	}
 	r := repo.NewRepo(h, s)
-	r.Notice = tellOnce()
-	if d := dialogOf(ctx); d != nil {
-		r.Notice = d.notice
-	}
+	r.Notice = notices(ctx)
 	r.Cache.Build = program.Version + " " + program.Date
 	r.Cache.Background = program.Later.Go
 	if user, remote := caller(); remote {
@@ -107,6 +104,14 @@ func (a *access) repoOf(ctx context.Context, h *profile.Home) (*repo.Repo, error
 		r.Scope = repo.ScopeOf(user)
 	}
 	return r, nil
+}
+
+// notices returns what takes the notices of a verb: its card, or else the terminal.
+func notices(ctx context.Context) func(string) {
+	if d := dialogOf(ctx); d != nil {
+		return d.notice
+	}
+	return tellOnce()
 }
 
 // recorder returns the repo in whose history a verb stands that works without a key; nil without a home.

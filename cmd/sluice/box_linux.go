@@ -312,6 +312,7 @@ func (b linuxBox) leave(ctx context.Context, options leaveOptions) error {
 		return asOwner(err)
 	}
 	program.PrintLines(stays)
+	program.Printf("If this shell does not find the package's sluice now, run 'hash -r'.\n")
 	program.Printf("This machine is no box any more. Unless another one has its name by now, run on the operator's "+
 		"machine: sluice forget %s\n", label)
 	return nil

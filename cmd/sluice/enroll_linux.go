@@ -88,6 +88,9 @@ func readEntry(ctx context.Context, file string) (contract.Deployment, *invitati
 		return contract.Deployment{}, &ticket, nil
 	case file == "" && len(bytes.TrimSpace(text)) == 0:
 		return contract.Deployment{}, nil, outcome.Guide("%s", giveEntry)
+	case len(bytes.TrimSpace(text)) == 0:
+		return contract.Deployment{}, nil, outcome.Config("%s is empty: it must have an invitation, or the deployment file",
+			name)
 	case errors.Is(err, invitation.ErrNoTicket) && (file != "" || bytes.HasPrefix(bytes.TrimSpace(text), []byte("{"))):
 		d, err := profile.DecodeDeployment(name, data)
 		return d, nil, err

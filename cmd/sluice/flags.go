@@ -4,6 +4,7 @@ import (
 	"encoding"
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,6 +74,20 @@ func warnUnused(set *flag.FlagSet, when string, names ...string) {
 			program.Eprintf("warning: -%s has no effect %s\n", name, when)
 		}
 	}
+}
+
+// repeatable are the flags of which each value counts.
+var repeatable = []string{"file", "key", "only", "platform"}
+
+// warnOverridden tells of flags that are typed with different values. That is no error: a script may append a flag to
+// override its own default. Through a console, the user's own command has said it.
+func warnOverridden(set *flag.FlagSet) {
+	set.Visit(func(f *flag.Flag) {
+		values := slices.Compact(slices.Clone(program.Given(f)))
+		if len(values) > 1 && program.Typed(set, f.Name) && !slices.Contains(repeatable, f.Name) && consoleJob() == nil {
+			program.Eprintf("warning: -%s is given more than once, and only the last one counts\n", f.Name)
+		}
+	})
 }
 
 // component returns the component of the operands, "" if there is none.

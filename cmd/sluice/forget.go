@@ -9,6 +9,7 @@ import (
 	"github.com/peterbourgon/ff/v3/ffcli"
 
 	"sluice/internal/contract"
+	"sluice/internal/operator/profile"
 	"sluice/internal/operator/verb"
 	"sluice/internal/program"
 	"sluice/internal/status"
@@ -27,16 +28,12 @@ func forget() *ffcli.Command {
 		if err != nil {
 			return err
 		}
-		s, err := a.openToSign(ctx)
-		if err != nil {
-			return err
-		}
 		user, _ := caller()
-		plan, err := verb.Forget{Label: label, Caller: user.Label}.Plan(ctx, s)
+		plan, where, err := planForget(ctx, a, verb.Forget{Label: label, Caller: user.Label})
 		if err != nil {
 			return err
 		}
-		gone := strings.Join(forgotten(plan, " of "+s.Store.String()), ", and ")
+		gone := strings.Join(forgotten(plan, where), ", and ")
 		for _, text := range forgetWarnings(plan) {
 			program.Eprintf("warning: %s\n", text)
 		}
@@ -66,6 +63,26 @@ func forget() *ffcli.Command {
 			"certificate, run 'sluice token LABEL -allow' first.\n\n" +
 			"Also withdraws an invitation, and revokes at once the access of a person or build server to the console.",
 		Exec: program.Operand("give one box: sluice forget LABEL", run)}
+}
+
+// planForget also returns where the box is. If the store can't be read, the plan is for a user alone.
+func planForget(ctx context.Context, a *access, request verb.Forget) (_ *verb.ForgetPlan, where string, _ error) {
+	s, unread := a.openToSign(ctx)
+	if unread == nil {
+		plan, err := request.Plan(ctx, s)
+		return plan, " of " + s.Store.String(), err
+	}
+	home, err := profile.FindHome(a.deployment, a.store)
+	if err != nil || ctx.Err() != nil {
+		return nil, "", unread
+	}
+	plan, err := request.PlanForUser(ctx, home)
+	if err != nil || plan.User == nil {
+		return nil, "", cmp.Or(err, unread)
+	}
+	notices(ctx)(fmt.Sprintf("warning: boxes and invitations are not looked at, and the history will not show this: %s",
+		unread))
+	return plan, "", nil
 }
 
 // forgotten lists who has the name. where follows that of a box.

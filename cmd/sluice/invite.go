@@ -130,7 +130,7 @@ func describeInvitation(plan *verb.InvitePlan) string {
 	terms := plan.Terms
 	whom := "box " + string(terms.Name)
 	if terms.ForMany() {
-		whom = fmt.Sprintf("up to %d boxes", terms.Uses)
+		whom = "up to " + howMany(terms.Uses)
 	}
 	text := fmt.Sprintf("%s of channel %s, until %s", whom, terms.Kind,
 		terms.ExpiresAt.Local().Format("2006-01-02 15:04 MST"))

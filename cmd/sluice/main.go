@@ -53,7 +53,7 @@ func wrapVerbs(parent *ffcli.Command, path string) {
 		c := command{path: strings.TrimSpace(path + " " + sub.Name), set: sub.FlagSet}
 		wrapVerbs(sub, c.path)
 		if sub.Exec != nil {
-			sub.Exec = c.permitted(c.warnOfIgnoredPlan(c.everywhere(c.forwarded(c.explainFirstFormat(sub.Exec)))))
+			sub.Exec = c.permitted(c.warnOfIgnored(c.everywhere(c.forwarded(c.explainFirstFormat(sub.Exec)))))
 		}
 	}
 }

@@ -30,9 +30,11 @@ func (o *output) planFlag(set *flag.FlagSet) {
 	program.IgnoreVariable(set, "plan")
 }
 
-// warnOfIgnoredPlan tells whoever has exported SLUICE_PLAN that a verb is about to change something all the same.
-func (c command) warnOfIgnoredPlan(run verbFunc) verbFunc {
+// warnOfIgnored tells of flags that a later one overrides. And it tells whoever has exported SLUICE_PLAN that a verb is
+// about to change something all the same.
+func (c command) warnOfIgnored(run verbFunc) verbFunc {
 	return func(ctx context.Context, operands []string) error {
+		warnOverridden(c.set)
 		exported, _ := strconv.ParseBool(os.Getenv(config.Key("plan")))
 		if plan := c.set.Lookup("plan"); exported && plan != nil && len(program.Given(plan)) == 0 {
 			program.Eprintf("warning: 'sluice %s' ignores SLUICE_PLAN: to change nothing, type -plan\n", c.path)

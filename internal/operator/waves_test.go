@@ -524,6 +524,14 @@ func TestRipeningLooksAtBoxes(t *testing.T) {
 				c.Drift = drifted("service:web.service", contract.NodeLooping)
 			}, "box-1")
 		}, verb.FailedThere, 1, 1},
+		"turned off by the box's owner": {func(f *fleet, p contract.Pointer) {
+			f.takes(p, "box-1", "box-2")
+			for label, node := range map[contract.Label]string{"box-1": "service:", "box-2": "enabled:"} {
+				f.says("shop", func(c *contract.ComponentStatus) {
+					c.Drift = drifted(node+"web.service", contract.NodeChanged)
+				}, label)
+			}
+		}, verb.Unproven, 0, 0},
 		"silent": {func(f *fleet, p contract.Pointer) {
 			f.takes(p, "box-1")
 			f.switchOff("box-1")
@@ -602,10 +610,18 @@ func TestAnUrgentSetupOnTopOfAFailedOne(t *testing.T) {
 	f := earlierFleet(t, 3)
 	p := f.carryOut(f.planSet("", inWaves("1"), "shop.PORT=81"))
 	f.signs(p, contract.StandingFailed, f.witnesses(p, 1)...)
-	f.refuses(outcome.ExitUsage, func() error {
-		_, err := f.planSet("", verb.Rollout{Urgent: true}, "SLUICE_RATE=100000")
-		return err
-	})
+	isRefused := func(rollout verb.Rollout) {
+		f.refuses(outcome.ExitUsage, func() error {
+			_, err := f.planSet("", rollout, "SLUICE_RATE=100000")
+			return err
+		})
+	}
+	isRefused(verb.Rollout{Urgent: true})
+	isRefused(inWaves("none"))
+	forget, err := verb.Forget{Label: f.witnesses(p, 1)[0]}.Plan(t.Context(), f.snapshot())
+	f.must(err)
+	f.must(forget.Commit(t.Context()))
+	isRefused(verb.Rollout{Urgent: true})
 	f.expectEqual("the fix", shape(f.carryOut(f.planSet("", verb.Rollout{Urgent: true}, "shop.PORT=82"))),
 		"1 for 1m0s, no waves")
 }

@@ -1,6 +1,10 @@
 package status
 
 import (
+	"path"
+	"slices"
+	"strings"
+
 	"sluice/internal/contract"
 	"sluice/internal/waves"
 )
@@ -30,7 +34,7 @@ func RecordOf(p contract.Pointer, rows []Row, evidence waves.Evidence) Record {
 		failure, failed := r.LastFailure(version)
 		failedBefore := failed && failure.Reason.Code().Blames()
 		switch {
-		case verdict.Progress == Done && verdict.Health == Healthy:
+		case verdict.Progress == Done && verdict.Health == Healthy && !r.hasServiceOff():
 			record.Healthy = append(record.Healthy, contract.Label(r.Label))
 		case verdict.Blames || failedBefore:
 			record.Failed = append(record.Failed, contract.Label(r.Label))
@@ -39,6 +43,15 @@ func RecordOf(p contract.Pointer, rows []Row, evidence waves.Evidence) Record {
 		}
 	}
 	return record
+}
+
+// hasServiceOff reports whether the box's owner has stopped, disabled or masked a service. That needs nobody, but says
+// nothing for the release.
+func (r Row) hasServiceOff() bool {
+	return slices.ContainsFunc(r.Nodes, func(node contract.DriftRef) bool {
+		kind, name, _ := strings.Cut(node.Ref, ":")
+		return node.State == contract.NodeChanged && (kind == "service" || kind == "enabled" && path.Ext(name) == ".service")
+	})
 }
 
 // LastFailure returns how a release has ended on the box the last time that it was tried, if that was badly.

@@ -1,6 +1,7 @@
 package hand
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"sluice/internal/seal"
 	"sluice/internal/secret"
 	"sluice/internal/trust"
+	changes "sluice/internal/ui/change"
 	"sluice/test/signed"
 )
 
@@ -36,6 +38,10 @@ func TestWhoReadsLogsAtAConsole(t *testing.T) {
 		{"ci-stable", "build -only edge@stable", true, false},
 		{"ci-canary", "build -only edge@canary", false, false},
 	} {
+		api := d.apiUser(user.name, strings.Fields("-role "+user.role)...)
+		if !user.whole && api.call("GET", "/boxes/a/logs", nil, new(changes.State)) != http.StatusForbidden {
+			t.Errorf("%s gets %s", user.name, api.heard)
+		}
 		home := d.joins(user.name, strings.Fields("-role "+user.role)...)
 		for _, line := range []string{"status -json", "why a", "why a -json", "history -json", "history -box a -json"} {
 			_, out := runAt(t, home, "sluice", strings.Fields(line)...)

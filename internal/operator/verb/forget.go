@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"sluice/internal/contract"
+	"sluice/internal/operator/profile"
 	"sluice/internal/operator/repo"
 	"sluice/internal/operator/setups"
 	"sluice/internal/outcome"
@@ -38,24 +39,36 @@ type ForgetPlan struct {
 	// OpenInvitations are those of other names, if the user could have made them. They would outlast the user's access.
 	OpenInvitations []contract.Label
 
-	snapshot *repo.Snapshot
+	home     *profile.Home
+	snapshot *repo.Snapshot // nil if the plan is only for a user
 }
 
-// Plan finds out who has the name.
-func (f Forget) Plan(ctx context.Context, s *repo.Snapshot) (*ForgetPlan, error) {
-	p := &ForgetPlan{Label: f.Label, snapshot: s}
+// PlanForUser finds out whether a user of the console has the name. It needs no store: access must be revocable while
+// that is away.
+func (f Forget) PlanForUser(ctx context.Context, home *profile.Home) (*ForgetPlan, error) {
+	p := &ForgetPlan{Label: f.Label, home: home}
 	var err error
-	if p.User, err = findUser(ctx, s.Home, f.Label); err != nil {
+	if p.User, err = findUser(ctx, home, f.Label); err != nil {
 		return nil, err
 	}
 	if p.User != nil {
-		users, err := Users(ctx, s.Home)
+		users, err := Users(ctx, home)
 		if err := cmp.Or(err, checkNotSelf(f.Caller, f.Label)); err != nil {
 			return nil, err
 		}
 		p.Granted = slices.DeleteFunc(users, func(u contract.Token) bool { return u.By != f.Label })
 		p.Granted = slices.CompactFunc(p.Granted, func(a, b contract.Token) bool { return a.Label == b.Label })
 	}
+	return p, nil
+}
+
+// Plan finds out who has the name.
+func (f Forget) Plan(ctx context.Context, s *repo.Snapshot) (*ForgetPlan, error) {
+	p, err := f.PlanForUser(ctx, s.Home)
+	if err != nil {
+		return nil, err
+	}
+	p.snapshot = s
 	invitations, err := s.Invitations(ctx)
 	if err != nil {
 		return nil, err
@@ -93,9 +106,11 @@ func (f Forget) Plan(ctx context.Context, s *repo.Snapshot) (*ForgetPlan, error)
 func (p *ForgetPlan) Commit(ctx context.Context) error {
 	names := []contract.Label{p.Label}
 	var acts []contract.Act
-	defer func() { p.snapshot.Record(ctx, acts...) }() // last: a thief's box must not stay trusted while this waits
+	if p.snapshot != nil {
+		defer func() { p.snapshot.Record(ctx, acts...) }() // last: a thief's box must not stay trusted while this waits
+	}
 	if p.User != nil {
-		users, err := p.snapshot.Home.ConsoleTokens()
+		users, err := p.home.ConsoleTokens()
 		if err == nil {
 			_, err = token.Revoke(ctx, users, p.Label)
 		}

@@ -70,8 +70,11 @@ func unfinishedParts(ctx context.Context, s *repo.Snapshot, promoted Setup) stat
 
 // stoppedOn returns the witnesses that have stopped the rollout of a head, as far as that can be read.
 func stoppedOn(ctx context.Context, s *repo.Snapshot, head repo.Head, rows []status.Row) []contract.Label {
-	if rollout, _ := s.Rollout(ctx, head.Pointer, rows); rollout.State == status.RolloutStopped {
+	switch rollout, _ := s.Rollout(ctx, head.Pointer, rows); {
+	case rollout.State == status.RolloutStopped:
 		return rollout.Failed
+	case rollout.Forgotten != "":
+		return []contract.Label{rollout.Forgotten}
 	}
 	return nil
 }

@@ -235,7 +235,7 @@ func (set Set) propose(ctx context.Context, p *Plan, before Setup, after contrac
 	if failed := stoppedOn(ctx, s, before.Head, p.rows); len(failed) > 0 {
 		carried = fmt.Sprintf("the last change has failed on %s. What this one does not undo of it is tried again",
 			status.Some(failed))
-		if set.Rollout.allAtOnce() && len(withParts(unfinished, p.parts)) > len(p.parts) {
+		if set.Rollout.withoutWaves() && len(withParts(unfinished, p.parts)) > len(p.parts) {
 			err := outcome.Usage("the last change has failed on %s, and this one would bring it to all boxes at once. "+
 				"First run 'sluice rollback box -channel %s', or 'sluice continue box -channel %[2]s -now'",
 				status.Some(failed), channel)

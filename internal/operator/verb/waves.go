@@ -74,6 +74,8 @@ func chosen(policy *contract.WavePolicy, deployment contract.DeploymentID) bool 
 
 func (r Rollout) allAtOnce() bool { return r.Urgent || r.Spread != nil && *r.Spread == 0 }
 
+func (r Rollout) withoutWaves() bool { return r.allAtOnce() || r.Waves != nil && len(*r.Waves) == 0 }
+
 // A wavePlanner adds waves to one step.
 type wavePlanner struct {
 	*Plan

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"encoding/json"
+	"net/http"
 
 	"sluice/internal/contract"
 )
@@ -15,6 +16,10 @@ type boxLogs struct {
 
 // logsOf asks the command: logs are encrypted to the signing key, which the console itself never reads.
 func (c *Console) logsOf(ctx context.Context, who visitor, label contract.Label) (boxLogs, error) {
+	if !who.ReadsAllLogs() {
+		return boxLogs{}, refuse(http.StatusForbidden, "The log of a box has all of its components, and this token is only "+
+			"for some.")
+	}
 	reading, err := c.reading(ctx, who)
 	if err == nil {
 		_, err = reading.Box(label, who.Token)

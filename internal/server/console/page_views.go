@@ -114,19 +114,27 @@ func valuesPage(reading *fleet.Reading, name contract.Channel) (pages.Content, e
 		return nil, err
 	}
 	setup, err := reading.Channel(contract.Target{Component: layout.Box, Channel: kind.Kind})
-	return pages.Values{Kind: kind, Kinds: kinds, Setup: setup, Components: componentsOf(reading)}, err
+	return pages.Values{Kind: kind, Kinds: kinds, Setup: setup, Components: componentsOf(reading, kind.Follows)}, err
 }
 
-func componentsOf(reading *fleet.Reading) (components []pages.Component) {
+// componentsOf returns what is promoted, and what is followed although it is not: that may be mistyped.
+func componentsOf(reading *fleet.Reading, follows map[contract.Component]contract.Channel) []pages.Component {
+	var components []pages.Component
+	add := func(name contract.Component, channel contract.Channel) {
+		i := slices.IndexFunc(components, func(c pages.Component) bool { return c.Name == name })
+		if i < 0 {
+			components = append(components, pages.Component{Name: name, Channels: []contract.Channel{channel}})
+		} else if !slices.Contains(components[i].Channels, channel) {
+			components[i].Channels = append(components[i].Channels, channel)
+		}
+	}
 	for _, channel := range reading.Channels {
-		if channel.IsSetup() {
-			continue
+		if !channel.IsSetup() {
+			add(channel.Component, channel.Channel)
 		}
-		if len(components) == 0 || components[len(components)-1].Name != channel.Component {
-			components = append(components, pages.Component{Name: channel.Component})
-		}
-		last := &components[len(components)-1]
-		last.Channels = append(last.Channels, channel.Channel)
+	}
+	for _, name := range slices.Sorted(maps.Keys(follows)) {
+		add(name, follows[name])
 	}
 	return components
 }
@@ -141,7 +149,7 @@ func historyOf(reading *fleet.Reading, r *http.Request, who visitor) (pages.Cont
 	of := contract.Target{Component: contract.Component(cmp.Or(query.Get("component"), query.Get("of"))),
 		Channel: contract.Channel(query.Get("channel"))}
 	page, err := fleet.ParsePage(query)
-	return pages.History{EventList: reading.History(of, page), Of: of, Components: componentsOf(reading)}, err
+	return pages.History{EventList: reading.History(of, page), Of: of, Components: componentsOf(reading, nil)}, err
 }
 
 func (c *Console) peopleView(r *http.Request, who visitor) (pages.Content, error) {

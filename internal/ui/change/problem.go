@@ -61,7 +61,8 @@ func ProblemOf(err error) *Problem {
 	switch exit := outcome.Exit(err); {
 	case errors.As(err, &scope):
 		p.Code = Forbidden
-	case errors.Is(err, store.ErrTransient), errors.Is(err, context.Canceled), exit == outcome.ExitDeferred:
+	case errors.Is(err, store.ErrTransient), errors.Is(err, store.ErrDenied), errors.Is(err, context.Canceled),
+		exit == outcome.ExitDeferred:
 		p.Code = Unavailable
 	case errors.As(err, &explained):
 		p = &Problem{Code: Conflict, Message: explained.Plain, Field: string(explained.Input)}

@@ -20,3 +20,12 @@ func TestBoxesWithoutAHeartbeat(t *testing.T) {
 		t.Errorf("%+v", r.Counts)
 	}
 }
+
+func TestAMissingValueIsOnTheOverview(t *testing.T) {
+	r := &Reading{}
+	r.addCauses([]status.Row{{Label: "a", Component: "shop", State: status.Waiting, Reason: "needs: PASSWORD"},
+		{Label: "b", Component: "shop", State: status.Waiting, Reason: "window"}})
+	if len(r.causes) != 1 || r.causes[0].Remedy != SetValues || r.causes[0].Detail != "PASSWORD" {
+		t.Errorf("%+v", r.causes)
+	}
+}

@@ -47,11 +47,11 @@ func (c Cause) Target() contract.Target {
 	return contract.Target{Component: contract.Component(c.Component), Channel: contract.Channel(c.Channel)}
 }
 
-// addCauses groups the rows that need a person.
+// addCauses groups the rows that need a person, or wait for what only an operator can give them.
 func (r *Reading) addCauses(rows []status.Row) {
 	var needy []status.Row
 	for i := range rows {
-		if rows[i].NeedsPerson() {
+		if rows[i].NeedsPerson() || rows[i].Blocked() && rows[i].Code() == reason.Needs {
 			needy = append(needy, rows[i])
 		}
 	}
@@ -104,6 +104,8 @@ func sentenceOf(row status.Row, who string, why status.Explanation) string {
 		return fmt.Sprintf("%s is down on %s", running, who)
 	case row.State == status.Looping:
 		return fmt.Sprintf("%s keeps restarting on %s", running, who)
+	case row.Code() == reason.Needs:
+		return fmt.Sprintf("%s waits on %s for a value, a secret or another component", promoted, who)
 	case row.Component == "":
 		return fmt.Sprintf("%s: %s", who, why.Means)
 	}
