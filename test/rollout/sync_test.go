@@ -2,6 +2,8 @@ package rollout
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"sluice/internal/contract"
@@ -45,8 +47,16 @@ func (s *scene) sync(label contract.Label, want int) {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), box.RollTime) // it may install a release that waits for its cue
 	defer cancel()
-	c := s.machines[label].Command(ctx, "/srv/sluice", "sync", string(s.component))
-	if said, err := c.CombinedOutput(); c.ProcessState.ExitCode() != want {
-		s.Fatalf("sync on %s: %v, want exit status %d: %s", label, err, want, said)
-	}
+	// So many components and promotes reach the door's limit of requests. Then sync rightly says to try again.
+	s.until("sync on "+string(label), func() error {
+		c := s.machines[label].Command(ctx, "/srv/sluice", "sync", string(s.component))
+		said, err := c.CombinedOutput()
+		switch status := c.ProcessState.ExitCode(); {
+		case status == outcome.ExitDeferred && strings.Contains(string(said), " "+string(reason.Store)+": "):
+			return errors.New(string(said))
+		case status != want:
+			s.Fatalf("sync on %s: %v, want exit status %d: %s", label, err, want, said)
+		}
+		return nil
+	})
 }
