@@ -344,24 +344,19 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 	if err := admit(m); err != nil {
 		return m, err
 	}
-	// Room for the set, and for one more of its size: what is written beside it.
-	free, err := durable.Free(filepath.Dir(partial))
-	if err != nil {
-		return m, onDisk(err)
-	}
-	if free < 2*m.Size() {
-		return m, outcome.Defer(reason.NoSpace, "%d bytes are free below %q, %s needs twice its %d", free,
-			filepath.Dir(partial), b.Version, m.Size())
-	}
 	if err := errors.Join(disk.RemoveTree(partial), disk.Mkdir(partial, 0o755)); err != nil {
 		return m, onDisk(err)
 	}
-	done, size, had := int64(0), m.Size(), stockOf(good)
+	size := m.Size()
+	rest, done := stockOf(good).shareAll(disk, m.Files, partial)
+	if err := checkRoom(filepath.Dir(partial), b.Version, size-done+min(size, maxSpare)); err != nil {
+		return m, err
+	}
 	// Each folder is opened once: a walk from the top for each file takes longer than copying a small one.
 	var in *intake.Folder
 	inside := ""
 	defer func() { in.Close() }()
-	for _, f := range m.Files {
+	for _, f := range rest {
 		if folder := path.Dir(f.Path); folder != inside {
 			in.Close()
 			if in, err = from.Sub(path.Join(rel, folder)); err != nil {
@@ -369,10 +364,8 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 			}
 			inside = folder
 		}
-		if to := filepath.Join(partial, filepath.FromSlash(f.Path)); !had.share(disk, f, to) {
-			if err := copyFile(disk, in, uid, f, to); err != nil {
-				return m, err
-			}
+		if err := copyFile(disk, in, uid, f, filepath.Join(partial, filepath.FromSlash(f.Path))); err != nil {
+			return m, err
 		}
 		done += f.Size
 		status("%s %s: staging, %d of %d bytes", m.Component, m.Version, done, size)
@@ -395,6 +388,21 @@ func Copy(disk *durable.Disk, from *intake.Folder, rel string, uid int, b contra
 		return m, onDisk(err)
 	}
 	return m, nil
+}
+
+// maxSpare is how many bytes must stay free beside a new set, for the roll's own files and for the services that run. A
+// smaller set leaves as much as it has.
+const maxSpare = 64 << 20
+
+func checkRoom(folder string, version contract.Version, needed int64) error {
+	free, err := durable.Free(folder)
+	if err != nil {
+		return onDisk(err)
+	}
+	if free < needed {
+		return outcome.Defer(reason.NoSpace, "%d bytes are free below %q, and %s needs %d", free, folder, version, needed)
+	}
+	return nil
 }
 
 // copyFile copies one file out of its folder while it is hashed.

@@ -30,6 +30,19 @@ func stockOf(set string) stock {
 	return s
 }
 
+// shareAll makes the files of a new set that can share their blocks. It returns the others, and how many bytes it has
+// made.
+func (s stock) shareAll(disk *durable.Disk, files []contract.File, set string) (rest []contract.File, shared int64) {
+	for _, f := range files {
+		if s.share(disk, f, filepath.Join(set, filepath.FromSlash(f.Path))) {
+			shared += f.Size
+		} else {
+			rest = append(rest, f)
+		}
+	}
+	return rest, shared
+}
+
 // share makes a file out of the blocks of an equal one, and reports whether it could. If not, the caller copies it.
 // A hard link would work on ext4, too. But then one edit would damage both a build and the one that it goes back to.
 func (s stock) share(disk *durable.Disk, f contract.File, to string) bool {

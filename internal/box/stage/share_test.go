@@ -12,6 +12,8 @@ import (
 	"sluice/internal/contract"
 	"sluice/internal/durable"
 	"sluice/internal/layout"
+	"sluice/internal/outcome"
+	"sluice/internal/reason"
 	"sluice/test/cut"
 )
 
@@ -37,11 +39,7 @@ func TestPowerCutOfSharedFiles(t *testing.T) {
 			disk := cut.New(t, c.kind, filepath.Join(t.TempDir(), "disk"))
 			b := newBench(t, "edge").fork(filepath.Join(disk.Path, "box"))
 			free := func(version string) int64 { // after it is staged
-				b.promote(version, func(m *contract.Manifest) {
-					m.Files = append(m.Files, contract.File{Path: "share/data", Mode: 0o644, Size: int64(len(data)),
-						SHA256: contract.Sum(data)})
-					b.tree[filepath.Join(layout.Root("/").Tree("edge", version), "share/data")] = data
-				})
+				b.promoteWith(version, data)
 				b.must(errors.Join(b.stage(nil), disk.Cut(), disk.Revive()))
 				n, err := durable.Free(disk.Path)
 				b.must(err)
@@ -64,4 +62,37 @@ func TestPowerCutOfSharedFiles(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Once verify has its tree, the disk has room for one and a half more copies of a release that changes next to nothing.
+func TestRoomForSharedFiles(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs root and loop devices: `make test` has them")
+	}
+	data := bytes.Repeat([]byte("same"), 1<<20)
+	for kind, want := range map[string]reason.Code{"xfs": "", "ext4": reason.NoSpace} {
+		t.Run(kind, func(t *testing.T) {
+			disk := cut.New(t, kind, filepath.Join(t.TempDir(), "disk"))
+			b := newBench(t, "edge").fork(filepath.Join(disk.Path, "box"))
+			b.promoteWith("1", data)
+			b.must(errors.Join(b.stage(nil), disk.Cut(), disk.Revive(), os.Symlink("sets/1", b.state.Path(layout.Good))))
+			b.promoteWith("2", data)
+			free, err := durable.Free(disk.Path)
+			b.must(err)
+			filler, err := os.Create(filepath.Join(disk.Path, "filler"))
+			b.must(err)
+			b.must(errors.Join(unix.Fallocate(int(filler.Fd()), 0, 0, free-int64(len(data))*3/2), filler.Close()))
+			if err := b.stage(nil); outcome.CodeOf(err) != want || (b.staged() == "2") != (want == "") {
+				t.Errorf("%q is staged: %v", b.staged(), err)
+			}
+		})
+	}
+}
+
+func (b *bench) promoteWith(version string, data []byte) {
+	b.promote(version, func(m *contract.Manifest) {
+		m.Files = append(m.Files, contract.File{Path: "share/data", Mode: 0o644, Size: int64(len(data)),
+			SHA256: contract.Sum(data)})
+		b.tree[filepath.Join(layout.Root("/").Tree("edge", version), "share/data")] = data
+	})
 }
