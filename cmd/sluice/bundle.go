@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
@@ -46,6 +47,13 @@ func pack() *ffcli.Command {
 		})
 	set.Var(name{&f.request.Image.Network}, "network", "`name` of what an image reaches and is reached on: loopback, or "+
 		"host for all that its box does; default: as before, or loopback")
+	set.BoolFunc("repack", "store the entries of DIR's jars and zip files without compression, for smaller deltas; "+
+		"default: only with -from JAR", func(text string) error {
+		wanted, err := strconv.ParseBool(text)
+		f.request.Repack = &wanted
+		return err
+	})
+	program.IgnoreVariable(set, "repack")
 	program.IgnoreVariable(set, "platform")
 	program.IgnoreVariable(set, "network")
 	return &ffcli.Command{Name: "bundle", ShortHelp: "pack a folder into a bundle",
@@ -81,6 +89,13 @@ func (f *bundleFlags) run(ctx context.Context, operands []string) (err error) {
 	}
 	if err := checkFolder(dir); err != nil {
 		return err
+	}
+	if request.Source == "" {
+		said, err := draft.Repack(ctx, dir, request.Repack)
+		if err != nil {
+			return err
+		}
+		printNotes(said)
 	}
 	return f.packAll(ctx, dir)
 }
@@ -151,10 +166,14 @@ func makeFolder(ctx context.Context, request draft.Request) (dir string, _ error
 	} else {
 		program.Eprintf("%q is updated from %q.\n", result.Folder, request.Source)
 	}
-	for _, line := range slices.Concat(result.Guesses, result.Warnings) {
+	printNotes(slices.Concat(result.Guesses, result.Warnings))
+	return result.Folder, nil
+}
+
+func printNotes(lines []string) {
+	for _, line := range lines {
 		program.Eprintf("- %s\n", phrase.Plain(line)) // it may quote an archive
 	}
-	return result.Folder, nil
 }
 
 // checkFolder returns why something is no folder that can be packed.

@@ -44,7 +44,7 @@ func zipOf(t testing.TB, content string, names ...string) []byte {
 	var data bytes.Buffer
 	out := zip.NewWriter(&data)
 	for _, name := range names {
-		file, err := out.CreateHeader(&zip.FileHeader{Name: name})
+		file, err := out.Create(name)
 		if err != nil {
 			t.Fatal(err)
 		}

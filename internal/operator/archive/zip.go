@@ -37,20 +37,26 @@ func (r *rationed) ReadAt(p []byte, offset int64) (int, error) {
 	return r.file.ReadAt(p, offset)
 }
 
+// readZipList reads the list of a zip file that has about so many entries at most.
+func readZipList(file io.ReaderAt, size int64, entries int) (*zip.Reader, error) {
+	in := &rationed{file: file, left: minList + int64(entries)*bytesPerEntry}
+	list, err := zip.NewReader(in, size)
+	if err == zip.ErrFormat { // it begins as one, and its list is at the end
+		return nil, io.ErrUnexpectedEOF
+	}
+	in.left = math.MaxInt64
+	return list, err
+}
+
 func (t *tree) zip(file *os.File) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
 	}
-	in := &rationed{file: file, left: minList + int64(t.limits.Entries)*bytesPerEntry}
-	list, err := zip.NewReader(in, info.Size())
-	if err == zip.ErrFormat { // it begins as one, and its list is at the end
-		return io.ErrUnexpectedEOF
-	}
+	list, err := readZipList(file, info.Size(), t.limits.Entries)
 	if err != nil {
 		return err
 	}
-	in.left = math.MaxInt64
 	for _, entry := range list.File {
 		if err := t.zipEntry(entry); err != nil {
 			return err
@@ -60,7 +66,7 @@ func (t *tree) zip(file *os.File) error {
 }
 
 func (t *tree) zipEntry(entry *zip.File) error {
-	if entry.Flags&1 != 0 {
+	if entry.Flags&flagEncrypted != 0 {
 		return fmt.Errorf("%q is encrypted: unpack the archive yourself, and give the folder", entry.Name)
 	}
 	opened, err := entry.Open()

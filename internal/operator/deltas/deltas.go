@@ -33,7 +33,7 @@ const (
 
 // Why a delta is left out, although nothing is wrong.
 var (
-	errNoGain = errors.New("a delta would be more than half its size")
+	errNoGain = errors.New("a delta would save less than a tenth")
 	errNoRoom = errors.New("the temporary folder has too little room to make a delta")
 )
 
@@ -151,7 +151,7 @@ func makeDelta(ctx context.Context, s *repo.Snapshot, u repo.Upload, platform co
 	if err != nil {
 		return d, err
 	}
-	if size > a.Size/2 { // making the files takes a box some time, too
+	if size > a.Size-a.Size/10 { // making the files takes a box some time, too
 		return d, errNoGain
 	}
 	if err := bundle.Prove(file, oldTree, proof, a.ManifestSHA256); err != nil {

@@ -28,6 +28,7 @@ type Request struct {
 	Source  string           // as the operator has named it
 	Folder  string           // which is made, or updated; "": named after the source
 	Version contract.Version // of the bundle; "" to find it out
+	Repack  *bool            // jars and zip files; nil: only a source that is a jar
 	Image   ImageOptions
 }
 
@@ -78,6 +79,9 @@ func fromOn(ctx context.Context, host contract.Platform, disk *durable.Disk, req
 	d.dir = filepath.Join(work.dir, "bundle")
 	var fresh record
 	if err = d.fill(ctx); err == nil {
+		err = d.repack(ctx)
+	}
+	if err == nil {
 		d.sayOmitted()
 		fresh, err = d.generated(ctx)
 	}
