@@ -11,6 +11,7 @@ import (
 	"crypto/x509"
 	"flag"
 	"fmt"
+	"runtime/debug"
 	"time"
 
 	"github.com/peterbourgon/ff/v3/ffcli"
@@ -25,7 +26,14 @@ import (
 	"sluice/internal/store"
 )
 
-func main() { program.Main(command()) }
+func main() {
+	debug.SetGCPercent(garbage)
+	program.Main(command())
+}
+
+// garbage is how much there may be, in % of the memory that is in use. Nearly all of that belongs to connections that
+// wait, and makes none: Go's 100 would only set as much again aside.
+const garbage = 20
 
 // How long the door may finish sending bodies after SIGTERM.
 const defaultGrace = 30 * time.Second
