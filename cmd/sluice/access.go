@@ -95,6 +95,7 @@ func (a *access) repoOf(ctx context.Context, h *profile.Home) (*repo.Repo, error
 	if err != nil {
 		return nil, err
 	}
+	fitGarbage(h)
 	r := repo.NewRepo(h, s)
 	r.Notice = notices(ctx)
 	r.Cache.Build = program.Version + " " + program.Date

@@ -18,9 +18,7 @@ import (
 )
 
 func main() {
-	// The command reads the heartbeats of thousands of boxes, prints some lines and ends. So it may use more memory, and
-	// spend less time on freeing it.
-	debug.SetGCPercent(400)
+	debug.SetGCPercent(usualGarbage)
 	// `sluice router update` is `sluice update router`. A component may have the name of a verb that is not reserved:
 	// then this spelling wins, so `sluice migrate update` is about a component.
 	if a := os.Args; len(a) > 2 && takesComponent[a[2]] {

@@ -98,7 +98,7 @@ func streamsOf(rows []status.Row) (out []status.Stream) {
 				continue
 			}
 			s.Release = contract.Version(r.Target)
-			s.Tally.Rows = append(s.Tally.Rows, r)
+			s.Tally.Rows = append(s.Tally.Rows, &r)
 			counts[r.Running]++
 			if r.State == status.Current {
 				s.Tally.Done++

@@ -25,14 +25,17 @@ type statusView struct {
 // show shows what needs a person, what moves, and the rest: by box if they are few, else by channel. Whoever sits at a
 // terminal sees its end, and whoever has a browser the top of the page.
 func (v statusView) show(p *screen.Page) {
-	rows, n := status.ByHealth(v.Rows), 0
-	for n < len(rows) && rows[n].Verdict().Health == status.NeedsPerson {
-		n++
+	var need, rest []status.Row
+	for i := range v.Rows {
+		switch r := &v.Rows[i]; {
+		case r.NeedsPerson():
+			need = append(need, *r)
+		// The version of component box says nothing to anybody. One more than a few shows that they are too many.
+		case v.all || r.Component != layout.Box && len(rest) <= few:
+			rest = append(rest, *r)
+		}
 	}
-	need, rest := rows[:n], rows[n:]
-	if !v.all { // the version of component box says nothing to anybody
-		rest = slices.DeleteFunc(rest, func(r status.Row) bool { return r.Component == layout.Box })
-	}
+	rest = status.ByHealth(rest)
 	troubles := status.Troubles(status.ByBox(need))
 	if v.all {
 		troubles = apart(need)

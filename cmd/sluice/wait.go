@@ -43,7 +43,7 @@ func (f *promoteFlags) follow(ctx context.Context, plan *verb.Plan, result verb.
 			program.Eprintf("Held by their owners: %d boxes. They take this after 'sluice resume' there.\n", n)
 		}
 		if !view.Window().Moves { // otherwise they are there already
-			showNeedy(followed.Tally.Rows)
+			showNeedy(followed.Tally.Copies())
 		}
 		errs = append(errs, f.withNextStep(f.failure(followed, plan.Rollout.Guard), followed))
 		outcomes = append(outcomes, outcomeOf(followed))
@@ -83,7 +83,7 @@ func outcomeOf(f *verb.Followed) waitOutcome {
 	t := f.Tally
 	return waitOutcome{Component: f.Component, Channel: f.Channel, Version: f.Payload.Current.Version, Ending: f.Ending,
 		BackTo: f.Back.Payload.Current.Version, Done: t.Done, Failed: t.Failed, Held: t.Held, Left: t.Left, Lost: t.Lost,
-		Boxes: append([]status.Row{}, t.Rows...), Rollout: f.Rollout}
+		Boxes: t.Copies(), Rollout: f.Rollout}
 }
 
 // failure returns the error for an ending, which decides the exit status.

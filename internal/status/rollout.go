@@ -109,7 +109,7 @@ func witnessRows(p contract.Pointer, rows []Row) map[contract.Label]judged {
 		changes = PartsFrom(p.Rollout().Changes)
 	}
 	for r, verdict := range Verdicts(theirs, p, changes) {
-		found[contract.Label(r.Label)] = judged{r, verdict}
+		found[contract.Label(r.Label)] = judged{*r, verdict}
 	}
 	return found
 }

@@ -28,7 +28,7 @@ type Version struct {
 
 // Moves reports whether boxes install the release, or are about to.
 func (s Stream) Moves() bool {
-	return slices.ContainsFunc(s.Tally.Rows, func(r Row) bool {
+	return slices.ContainsFunc(s.Tally.Rows, func(r *Row) bool {
 		health := r.Verdict().Health
 		return health == Updating || health == Pending
 	})
@@ -75,7 +75,7 @@ func Streams(rows []Row, now time.Time) (_ []Stream, days int) {
 }
 
 // versions counts what boxes run, and ran.
-func versions(rows []Row, release string, now time.Time, span time.Duration) []Version {
+func versions(rows []*Row, release string, now time.Time, span time.Duration) []Version {
 	found := map[string]*Version{}
 	var times [moments]time.Time
 	for at := range times {

@@ -11,14 +11,23 @@ import (
 
 // A Tally counts how far the boxes of a channel have come with its promote.
 type Tally struct {
-	Rows   []Row // of the channel
-	Done   int   // run the new build
-	Failed int   // refused it, put the old build back, or run it and are down
-	Down   int   // of those that failed: they run it
-	Proven int   // of those that failed by the release: accepted before it, so that nobody made them up for it
-	Held   int   // wait until their owners allow updates again
-	Left   int   // have not finished, and may
-	Lost   int   // heartbeats that can't be read; their boxes may follow another channel
+	Rows   []*Row // of the channel
+	Done   int    // run the new build
+	Failed int    // refused it, put the old build back, or run it and are down
+	Down   int    // of those that failed: they run it
+	Proven int    // of those that failed by the release: accepted before it, so that nobody made them up for it
+	Held   int    // wait until their owners allow updates again
+	Left   int    // have not finished, and may
+	Lost   int    // heartbeats that can't be read; their boxes may follow another channel
+}
+
+// Copies returns the rows. It is never nil.
+func (t Tally) Copies() []Row {
+	rows := make([]Row, len(t.Rows))
+	for i, r := range t.Rows {
+		rows[i] = *r
+	}
+	return rows
 }
 
 // String says how many boxes are updated, and counts the others by the state that
@@ -51,7 +60,7 @@ func (r Row) Begins(p contract.Pointer) time.Time {
 
 // InOrder returns the rows as a person who waits wants them: what is blocked first, and then by when they begin.
 func (t Tally) InOrder(p contract.Pointer) []Row {
-	rows := slices.Clone(t.Rows)
+	rows := t.Copies()
 	slices.SortStableFunc(rows, func(a, b Row) int {
 		switch {
 		case a.Blocked() == b.Blocked():
@@ -66,15 +75,16 @@ func (t Tally) InOrder(p contract.Pointer) []Row {
 
 // Remaining returns about how long the boxes that are not blocked will still need; 0 if nobody can tell.
 func (t Tally) Remaining(p contract.Pointer, now time.Time) time.Duration {
-	if HasRollout(p) || slices.ContainsFunc(t.Rows, func(r Row) bool { return r.Code().AwaitsOthers() }) {
+	if HasRollout(p) || slices.ContainsFunc(t.Rows, func(r *Row) bool { return r.Code().AwaitsOthers() }) {
 		return 0
 	}
 	var last time.Time
 	for _, r := range t.Rows {
-		if r.Blocked() { // a window may open tomorrow, and a secret may never be set
+		// A window may open tomorrow, and a secret may never be set.
+		if r.State != Rolling && r.State != Waiting || r.Blocked() {
 			continue
 		}
-		if at := r.Begins(p); (r.State == Rolling || r.State == Waiting) && at.After(last) {
+		if at := r.Begins(p); at.After(last) {
 			last = at
 		}
 	}
@@ -88,7 +98,6 @@ func TallyOf(rows []Row, p contract.Pointer, changes Parts) (n Tally) {
 			n.Lost++
 		}
 	}
-	n.Rows = RoomFor(rows, p.Target())
 	for r, verdict := range Verdicts(rows, p, changes) {
 		n.Rows = append(n.Rows, r)
 		switch verdict.Progress {

@@ -236,14 +236,14 @@ func EndedBadly(e contract.Ended) bool {
 // Verdicts yields the verdict on each box that follows a pointer, with its row. rows are those of all boxes. If the
 // pointer promotes a setup and changes is not nil, a box has come as far as the last of its components, and the row of
 // that one stands for the box.
-func Verdicts(rows []Row, p contract.Pointer, changes Parts) iter.Seq2[Row, Verdict] {
+func Verdicts(rows []Row, p contract.Pointer, changes Parts) iter.Seq2[*Row, Verdict] {
 	components := map[string][]int{} // by box
 	for i := range rows {
 		if p.Component == layout.Box && changes != nil && rows[i].Component != layout.Box {
 			components[rows[i].Label] = append(components[rows[i].Label], i)
 		}
 	}
-	return func(yield func(Row, Verdict) bool) {
+	return func(yield func(*Row, Verdict) bool) {
 		for i := range rows {
 			if !rows[i].Follows(p.Target()) {
 				continue
@@ -260,7 +260,7 @@ func Verdicts(rows []Row, p contract.Pointer, changes Parts) iter.Seq2[Row, Verd
 					}
 				}
 			}
-			if !yield(*r, worst) {
+			if !yield(r, worst) {
 				return
 			}
 		}

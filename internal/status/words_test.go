@@ -34,7 +34,7 @@ func TestTallyInWords(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var n Tally
 			for _, s := range states {
-				n.Rows = append(n.Rows, Row{State: s})
+				n.Rows = append(n.Rows, &Row{State: s})
 				if s == Current {
 					n.Done++
 				}

@@ -1,14 +1,12 @@
 package store
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/tls"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
@@ -31,40 +29,7 @@ const (
 	s3Retries     = 3
 	s3Connections = 256 // that wait for the next request: a new one costs several round trips
 
-	maxPage    = 8 << 20 // bytes of a part of a listing: 1,000 keys and what is told of them
-	maxTags    = 1 << 18 // of XML in a part: 10,000 keys
-	maxKeys    = 1 << 14 // in a part. Decoded, an empty one takes sixty times its bytes
-	maxPages   = 1 << 11 // of a listing. They may have fewer keys, or none
-	maxEntries = 1 << 20 // in a listing: ten for each box of a fleet of 100,000
 )
-
-// pages is a transport that ends a listing which has no end.
-type pages struct{ http.RoundTripper }
-
-// listing is the key of a context for how many parts of a listing were asked for.
-type listing struct{}
-
-func (p pages) RoundTrip(r *http.Request) (*http.Response, error) {
-	if n, is := r.Context().Value(listing{}).(*int); is {
-		if *n++; *n > maxPages {
-			return nil, fmt.Errorf("%w: over %d parts of a listing", ErrTooLarge, maxPages)
-		}
-	}
-	a, err := p.RoundTripper.RoundTrip(r)
-	if err != nil || !strings.Contains(r.URL.RawQuery, "list-type=") {
-		return a, err
-	}
-	defer a.Body.Close()
-	page, err := readAll(a.Body, a.ContentLength, maxPage)
-	if err != nil {
-		return nil, err
-	}
-	if bytes.Count(page, []byte("<")) > maxTags || bytes.Count(page, []byte("Contents")) > 2*maxKeys {
-		return nil, fmt.Errorf("%w: over %d keys or %d tags in a part of a listing", ErrTooLarge, maxKeys, maxTags)
-	}
-	a.Body = io.NopCloser(bytes.NewReader(page))
-	return a, nil
-}
 
 type s3 struct {
 	core   minio.Core
@@ -254,25 +219,6 @@ func (s *s3) Delete(ctx context.Context, key string) error {
 	}
 	if err := s.fault(err, deleteObject, key); !IsNotExist(err) {
 		return err
-	}
-	return nil
-}
-
-func (s *s3) Entries(ctx context.Context, prefix string, found func(Entry)) error {
-	n := 0
-	ctx = context.WithValue(ctx, listing{}, new(int))
-	for o := range s.core.Client.ListObjectsIter(ctx, s.bucket,
-		minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
-		if n++; n > maxEntries {
-			return fmt.Errorf("%w: over %d objects", ErrTooLarge, maxEntries)
-		}
-		if o.Err != nil {
-			return s.fault(o.Err, listBucket, prefix)
-		}
-		found(Entry{strings.TrimPrefix(o.Key, s.prefix), o.ETag, o.LastModified})
-	}
-	if ctx.Err() != nil { // the iterator ends without an error if it is stopped between two pages
-		return s.fault(ctx.Err(), listBucket, prefix)
 	}
 	return nil
 }

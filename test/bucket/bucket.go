@@ -87,7 +87,8 @@ func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case key == "" && r.URL.Query().Has("location"):
 		_, _ = io.WriteString(w, `<LocationConstraint xmlns="http://s3.amazonaws.com/doc/2006-03-01/"/>`)
 	case key == "":
-		b.list(w, r.URL.Query().Get("prefix"), r.URL.Query().Get("continuation-token"))
+		query := r.URL.Query()
+		b.list(w, query.Get("prefix"), max(query.Get("start-after"), query.Get("continuation-token")))
 	case r.Method == http.MethodPut:
 		b.write(w, r, key)
 	case r.Method == http.MethodDelete:

@@ -156,6 +156,12 @@ func Writes(t *testing.T, s store.Store) {
 		(all[0].ETag != hub.ETag || all[0].At.Sub(hub.At).Abs() > time.Second) {
 		t.Errorf("the listing tells %+v, %v, and the object has %q, %s", all, err, hub.ETag, hub.At)
 	}
+	listed := map[string]bool{}
+	err = store.EntriesLike(ctx, s, "bootstrap/hub/", slices.Repeat([]string{"bootstrap/hub/0"}, 2001),
+		func(e store.Entry) { listed[e.Key] = true })
+	if err != nil || len(listed) != 1 || !listed["bootstrap/hub/1/x"] {
+		t.Errorf("listing in ranges: %v, %v", listed, err)
+	}
 	if keys, err := s.List(ctx, "status/boxes/"); err != nil || len(keys) != 0 {
 		t.Errorf("listing nothing: %v, %v", keys, err)
 	}

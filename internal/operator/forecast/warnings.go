@@ -38,7 +38,7 @@ func (f *forecaster) postponed(ctx context.Context, rows []status.Row, windowed 
 	var where []status.Row
 	for r, verdict := range status.Verdicts(rows, *current, status.Parts{}) {
 		if windowed[r.Label] && (verdict.Progress == status.Unfinished || verdict.Progress == status.Postponed) {
-			where = append(where, r)
+			where = append(where, *r)
 		}
 	}
 	if len(where) == 0 {

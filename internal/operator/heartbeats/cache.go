@@ -1,11 +1,13 @@
 package heartbeats
 
 import (
-	"bytes"
+	"bufio"
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/gob"
+	"errors"
 	"hash"
 	"io"
 	"maps"
@@ -25,7 +27,7 @@ const CacheFile = "looks"
 // Limits of it.
 const (
 	maxCache    = 1 << 30     // bytes
-	usualSize   = 1 << 10     // bytes of a box
+	bufferSize  = 64 << 10    // bytes
 	lockTimeout = time.Second // for the home's lock
 )
 
@@ -96,20 +98,32 @@ func (c *Cache) recall(under string) cacheContent {
 	if h.Dir == "" {
 		return c.content
 	}
-	data, err := durable.ReadFile(h.Path(CacheFile), maxCache)
-	size := len(data) - sha256.Size
-	if err != nil || size < 0 {
-		return c.content
-	}
-	seal := c.seal(under)
-	seal.Write(data[:size])
-	if !hmac.Equal(data[size:], seal.Sum(nil)) {
-		return c.content
-	}
-	if kept, err := decodeCache(data[:size]); err == nil {
+	if kept, err := c.read(under); err == nil {
 		c.content = kept
 	}
 	return c.content
+}
+
+// read reads CacheFile twice, and holds it in memory neither time: gob must see nothing that lacks the seal.
+func (c *Cache) read(under string) (cacheContent, error) {
+	file, err := durable.Open(c.Home.Path(CacheFile))
+	if err != nil {
+		return cacheContent{}, err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return cacheContent{}, err
+	}
+	size := min(info.Size(), maxCache) - sha256.Size
+	seal, sealed := c.seal(under), make([]byte, sha256.Size)
+	if _, err = file.ReadAt(sealed, size); err == nil {
+		_, err = io.CopyN(seal, file, size)
+	}
+	if err != nil || !hmac.Equal(sealed, seal.Sum(nil)) {
+		return cacheContent{}, errors.New("its seal is wrong")
+	}
+	return decodeCache(io.NewSectionReader(file, 0, size))
 }
 
 // keep caches the result of a poll. fresh is how many of its heartbeats are new.
@@ -135,10 +149,6 @@ func (c *Cache) keep(ctx context.Context, under string, all cacheContent, fresh 
 // write writes CacheFile. It does not matter if it can't: the disk may be full, or only there to read.
 func (c *Cache) write(ctx context.Context, under string, all cacheContent) {
 	h := c.Home
-	data, err := all.encode(c.seal(under))
-	if err != nil {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 	release, err := h.Lock(ctx)
@@ -146,7 +156,15 @@ func (c *Cache) write(ctx context.Context, under string, all cacheContent) {
 		return
 	}
 	defer release()
-	_ = (&durable.Disk{Scratch: true}).WriteFile(h.Path(CacheFile), data, 0o600) // of a cut file, the seal is wrong
+	file, err := (&durable.Disk{Scratch: true}).Create(h.Path(CacheFile), 0o600) // of a cut file, the seal is wrong
+	if err != nil {
+		return
+	}
+	if all.encode(file, c.seal(under)) != nil {
+		_ = file.Abandon()
+		return
+	}
+	_ = file.Commit()
 }
 
 // A keptBox is a box in CacheFile.
@@ -156,10 +174,10 @@ type keptBox struct {
 	Ditto bool // it speaks what the one before it does
 }
 
-// encode returns the cache as it is written, with its seal at the end. gob holds a whole value in memory, so each box
+// encode writes the cache, with its seal at the end. gob holds a whole value in memory, so each box
 // is one. Most boxes speak what the one before them does, and that would take half of the time: it is written once.
-func (content cacheContent) encode(seal hash.Hash) ([]byte, error) {
-	data := bytes.NewBuffer(make([]byte, 0, (1+len(content.Boxes))*usualSize))
+func (content cacheContent) encode(w io.Writer, seal hash.Hash) error {
+	data := bufio.NewWriterSize(io.MultiWriter(w, seal), bufferSize)
 	out := gob.NewEncoder(data)
 	err := out.Encode(content.Listed)
 	var last contract.Speaks
@@ -175,14 +193,17 @@ func (content cacheContent) encode(seal hash.Hash) ([]byte, error) {
 		last = speaks
 		err = out.Encode(&k)
 	}
-	seal.Write(data.Bytes())
-	return seal.Sum(data.Bytes()), err
+	if err := cmp.Or(err, data.Flush()); err != nil {
+		return err
+	}
+	_, err = w.Write(seal.Sum(nil))
+	return err
 }
 
 // decodeCache is the reverse of encode.
-func decodeCache(data []byte) (cacheContent, error) {
+func decodeCache(r io.Reader) (cacheContent, error) {
 	content := cacheContent{Boxes: map[contract.Label]cacheEntry{}}
-	in := gob.NewDecoder(bytes.NewReader(data))
+	in := gob.NewDecoder(bufio.NewReaderSize(r, bufferSize))
 	if err := in.Decode(&content.Listed); err != nil {
 		return content, err
 	}

@@ -33,11 +33,12 @@ func TestHeartbeatsAreRememberedWhole(t *testing.T) {
 			h.Speaks = speaks
 			all.Boxes[contract.Label(fmt.Sprint(i))] = cacheEntry{Beat: cached[contract.Heartbeat]{What: h}}
 		}
-		kept, err := all.encode(sha256.New())
-		if err != nil {
+		var kept bytes.Buffer
+		if err := all.encode(&kept, sha256.New()); err != nil {
 			t.Fatal(err)
 		}
-		again, err := decodeCache(kept[:len(kept)-sha256.Size])
+		kept.Truncate(kept.Len() - sha256.Size)
+		again, err := decodeCache(&kept)
 		for label, b := range all.Boxes {
 			if got := again.Boxes[label].Beat.What.Encode(); err != nil || !bytes.Equal(got, b.Beat.What.Encode()) {
 				t.Errorf("%s, box %s: %v\n%s", file, label, err, got)

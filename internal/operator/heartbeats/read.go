@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -114,16 +115,20 @@ func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 	ctx, stop := context.WithCancelCause(ctx) // after the first error, nobody needs the rest
 	defer stop(nil)
 	var all sync.WaitGroup
-	var unexpected []string
+	unexpected := map[string]bool{}
 	next := make(chan *listedHeartbeat, maxQueued)
 	seen := map[contract.Label]bool{}
 	all.Go(func() {
 		defer close(next)
-		err := r.Store.Entries(ctx, contract.StatusPrefix, func(e store.Entry) {
+		var expected []string
+		for label := range r.Cache.recall(r.conditions()).Boxes {
+			expected = append(expected, contract.StatusKey(label))
+		}
+		err := store.EntriesLike(ctx, r.Store, contract.StatusPrefix, expected, func(e store.Entry) {
 			label, ok := contract.ParseBoxKey(e.Key, contract.StatusPrefix)
 			switch {
 			case !ok:
-				unexpected = append(unexpected, e.Key)
+				unexpected[e.Key] = true
 				return
 			case seen[label]: // else a box that failed would be counted several times, and halt an update
 				return
@@ -156,7 +161,7 @@ func (r Reader) readAll(ctx context.Context, accepted rosterFunc) (answers []*li
 	all.Wait()
 	if len(unexpected) > 0 { // a person could take such a name for a command
 		r.Notice(fmt.Sprintf("Unexpected objects in %s: %d, such as %q. No box has written them: find out who did, and "+
-			"remove them", r.Store, len(unexpected), unexpected[0]))
+			"remove them", r.Store, len(unexpected), slices.Min(slices.Collect(maps.Keys(unexpected)))))
 	}
 	slices.SortFunc(answers, func(a, b *listedHeartbeat) int { return cmp.Compare(a.Key, b.Key) }) // not every store does
 	return answers, v, listed, context.Cause(ctx)

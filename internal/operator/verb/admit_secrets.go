@@ -105,7 +105,7 @@ func changeLasts(ctx context.Context, s *repo.Snapshot, setup Setup, newcomers [
 	// One that has failed counts, too: a guard may be about to roll the change back.
 	trusted := status.Trusted(rows)
 	for r, verdict := range status.Verdicts(rows, head.Pointer, changes) {
-		if verdict.Progress >= status.Unfinished && r.State != status.Silent && trusted(r) &&
+		if verdict.Progress >= status.Unfinished && r.State != status.Silent && trusted(*r) &&
 			!slices.Contains(newcomers, contract.Label(r.Label)) {
 			return true, nil
 		}

@@ -191,7 +191,7 @@ func (f *Followed) count(r *repo.Repo, current repo.Head, rollout *status.Rollou
 	}
 	f.counted = true
 	f.fresh = true
-	rolls := slices.ContainsFunc(f.Tally.Rows, func(r status.Row) bool { return r.State == status.Rolling })
+	rolls := slices.ContainsFunc(f.Tally.Rows, func(r *status.Row) bool { return r.State == status.Rolling })
 	switch {
 	case f.Stopped() && (f.MayHalt || !rolls):
 		f.Ending = EndingFailed

@@ -71,7 +71,7 @@ func (f *Followed) failedEnough() bool {
 
 // halt rolls a promote back.
 func (f *Followed) halt(ctx context.Context, r *repo.Repo, rollout Rollout) {
-	back := repo.Rollback{To: status.Back(f.Pointer, f.Tally.Rows), Urgent: rollout.Urgent, Strand: rollout.Strand}
+	back := repo.Rollback{To: status.Back(f.Pointer, f.Tally.Copies()), Urgent: rollout.Urgent, Strand: rollout.Strand}
 	if f.Payload.Rollout != nil && f.Component == layout.Box {
 		if s, err := r.Snapshot(ctx); err == nil { // without it, groups go back at once, which is better than not at all
 			back.Rollout, _ = rolloutBack(ctx, s, f.Head, back.To)

@@ -135,7 +135,7 @@ func (request Steer) heads(ctx context.Context, s *repo.Snapshot) ([]repo.Head, 
 func waiting(p contract.Pointer, rows []status.Row) (found []status.Row) {
 	for r, verdict := range status.Verdicts(rows, p, nil) {
 		if r.Running != r.Target && verdict.Progress != status.Failed && !r.Restarts() {
-			found = append(found, r)
+			found = append(found, *r)
 		}
 	}
 	return found

@@ -53,8 +53,8 @@ func finished(p contract.Pointer, rollout status.Rollout, rows []status.Row) boo
 	trusted := status.Trusted(rows)
 	for r, verdict := range status.Verdicts(rows, p, nil) {
 		comes := r.Underway() || r.Reason.List().Has(reason.Wave, reason.Group)
-		if trusted(r) && verdict.Progress == status.Unfinished && verdict.Health != status.NeedsPerson && comes &&
-			forecast.WritesReceipts(&r) {
+		if trusted(*r) && verdict.Progress == status.Unfinished && verdict.Health != status.NeedsPerson && comes &&
+			forecast.WritesReceipts(r) {
 			return false
 		}
 	}

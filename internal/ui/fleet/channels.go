@@ -149,7 +149,7 @@ func channelOf(p contract.Pointer, rows []status.Row, rollout *status.Rollout) C
 	moves, mayBegin := false, false
 	for row, verdict := range status.Verdicts(rows, p, changes) {
 		c.Progress.count(verdict.Progress)
-		waves.add(&row, verdict)
+		waves.add(row, verdict)
 		running[row.Running]++
 		moves = moves || verdict.Progress == status.Unfinished && row.Underway()
 		mayBegin = mayBegin || row.Running != row.Target && verdict.Progress != status.Failed
