@@ -4,60 +4,69 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"sluice/test/box"
 )
 
+// bootsPerRound is high, since a boot is short and varies much.
+const bootsPerRound = 5
+
 const bootsMethod = `
-The box is a container whose disk is in memory. The time is systemd's, from its start until it has nothing left to
-start: it has no firmware and no kernel in it. The services only sleep.`
+The box is a container whose disk is in memory. It has three components of six services each, which only sleep. The
+times are systemd's, from its own start: they have no firmware and no kernel in them. Boots with and without Sluice's
+units take turns, five of each in a round.`
 
-// boots measures how long a box takes to boot: until its service manager has nothing left to start.
-func boots(ctx context.Context, b bench, t *table) (err error) {
-	t.title, t.head = "Booting, ms", []string{"", "median"}
-	at, err := b.bareBox(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, at.Remove()) }()
-	if err := b.boot(ctx, at, t, "nothing else"); err != nil {
-		return err
-	}
-	f, err := b.enrolled(ctx, at, "one=stable,two=stable,three=stable")
-	if err != nil {
-		return err
-	}
-	if err := b.boot(ctx, at, t, "Sluice"); err != nil {
-		return err
-	}
-	if err := fillBox(ctx, f); err != nil {
-		return err
-	}
-	if err := b.boot(ctx, at, t, "Sluice with three components, of six services each"); err != nil {
-		return err
-	}
-	if _, err := at.Exec(ctx, "find", "/etc/systemd/system", "-path", "*.wants/sluice-*", "-delete"); err != nil {
-		return err
-	}
-	return b.boot(ctx, at, t, "the same services without Sluice")
-}
+// bootTimes has what each boot took.
+type bootTimes struct{ services, whole []time.Duration }
 
-// boot adds how long a box boots.
-func (b bench) boot(ctx context.Context, at *box.Box, t *table, name string) error {
-	var took []time.Duration
-	for range b.rounds {
-		if err := errors.Join(at.Halt(), at.Boot(ctx)); err != nil {
+// boots measures by how much Sluice delays a boot.
+func boots(ctx context.Context, b bench, t *table) error {
+	t.title = "Booting, ms"
+	t.head = []string{"", "with Sluice", "without", "ratio"}
+	return b.aBox(ctx, "one=stable,two=stable,three=stable", func(f *box.Fleet) error {
+		if err := fillBox(ctx, f); err != nil {
 			return err
 		}
-		out, err := at.Exec(ctx, "systemctl", "show", "--value", "-p", "UserspaceTimestampMonotonic", "-p",
-			"FinishTimestampMonotonic")
-		var from, to int64 // in microseconds; systemctl has an order of its own
-		if _, serr := fmt.Sscan(out, &from, &to); err != nil || serr != nil {
-			return errors.Join(err, serr)
+		var with, without bootTimes
+		for range b.rounds * bootsPerRound {
+			const units = "/etc/systemd/system"
+			if err := errors.Join(without.add(ctx, f.Box, "cp -aT ."+units+" enabled; rm ."+units+"/*.wants/sluice-*"),
+				with.add(ctx, f.Box, "cp -aT enabled ."+units)); err != nil {
+				return err
+			}
 		}
-		took = append(took, time.Duration(max(from, to)-min(from, to))*time.Microsecond)
+		t.add("until all services are active", spread(with.services), spread(without.services),
+			ratio(with.services, without.services))
+		t.add("until nothing is left to start", spread(with.whole), spread(without.whole), ratio(with.whole, without.whole))
+		return nil
+	})
+}
+
+// add halts a box, runs a script in the folder of its files, and boots it.
+func (times *bootTimes) add(ctx context.Context, at *box.Box, script string) error {
+	if err := errors.Join(at.Halt(), run("sh", "-ec", `cd "$0"; `+script, at.Root), at.Boot(ctx)); err != nil {
+		return err
 	}
-	t.add(name, median(took).Milliseconds())
-	return nil
+	var failed error
+	latest := func(property string, count int, units ...string) time.Duration {
+		out, err := at.Exec(ctx, append([]string{"systemctl", "show", "-P", property + "TimestampMonotonic"}, units...)...)
+		var all []int
+		for field := range strings.FieldsSeq(out) {
+			microseconds, _ := strconv.Atoi(field)
+			all = append(all, microseconds)
+		}
+		if err != nil || len(all) != count || slices.Contains(all, 0) {
+			failed = errors.Join(failed, err, fmt.Errorf("%s is %q", property, out))
+			return 0
+		}
+		return time.Duration(slices.Max(all)) * time.Microsecond
+	}
+	began := latest("Userspace", 1)
+	times.services = append(times.services, latest("ActiveEnter", 3*6, "one-*", "two-*", "three-*")-began)
+	times.whole = append(times.whole, latest("Finish", 1)-began)
+	return failed
 }

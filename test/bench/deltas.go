@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,14 +29,14 @@ var differs = []differ{
 		`casync extract --store=delta --seed="$old" delta/index.caibx out`},
 }
 
-// deltaRounds is how often each delta is made, at most: some take minutes.
-const deltaRounds = 3
-
 const deltasMethod = `
-Two releases of each, built alike and stripped; postgres as Debian ships it. These are deltas of the program alone:
-that of a bundle also has the manifest. For casync, what counts is the chunks that the old program does not have, and
-the index. Each command runs at most three times, with its files in memory. In brackets is how many of the seconds a
-processor worked: if others use the machine, only that can be compared. MiB are the median of each run's peak memory.`
+Two releases of each. The programs in Go are built alike and stripped; the others are as their packages ship them. These
+are deltas of the program alone: that of a bundle also has the manifest. For casync, what counts is the chunks that the
+old program does not have, and the index. The files are in memory. In round brackets is how many of the seconds a
+processor worked: if others use the machine, only that can be compared. MiB are the median of each run's peak memory.
+
+bsdiff is the strongest peer that was found as a package of Debian, npm or conda-forge. HDiffPatch and Zucchini are not
+measured. A jar is listed twice: as it is published, and as sluice bundle repacks it, which would help each peer, too.`
 
 // deltas measures how large deltas between two builds of a program are, and what it takes to make and to use them. It
 // works in memory, so that the disk does not count.
@@ -64,7 +65,7 @@ func deltas(ctx context.Context, b bench, t *table) error {
 		bytes, making := bars{title: "Bytes of a delta: " + name}, bars{title: "Seconds of processor time to make it"}
 		memory := bars{title: "MiB of memory to rebuild the program from it"}
 		for _, d := range differs {
-			c, err := d.measure(ctx, min(b.rounds, deltaRounds), "bin="+bin, "old="+pair[1], "new="+pair[2])
+			c, err := d.measure(ctx, b.rounds, "bin="+bin, "old="+pair[1], "new="+pair[2])
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", d.name, pair[0], err)
 			}
@@ -96,7 +97,8 @@ type runs struct {
 }
 
 func (r runs) String() string {
-	return fmt.Sprintf("%.2f (%.2f)", median(r.took).Seconds(), median(r.spent))
+	return fmt.Sprintf("%.2f [%.2f–%.2f] (%.2f)", median(r.took).Seconds(), slices.Min(r.took).Seconds(),
+		slices.Max(r.took).Seconds(), median(r.spent))
 }
 func (r runs) most() int { return median(r.kilobytes) >> 10 }
 

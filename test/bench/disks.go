@@ -27,10 +27,16 @@ one reading, after the last update.`
 func disks(ctx context.Context, b bench, t *table) error {
 	t.title = "What an update of 25 MiB costs the disk, MiB"
 	t.head = []string{"", "a roll writes", "the box keeps", "dpkg -i writes", "and keeps"}
-	return errors.Join(b.onDisk(ctx, t, "ext4"), b.onDisk(ctx, t, "xfs"))
+	on := func(kind string) error {
+		return b.aBoxOnDisk(ctx, kind, "all=stable,one=stable", func(f *box.Fleet, d disk) error {
+			return b.wearOf(ctx, t, kind, f, d)
+		})
+	}
+	return errors.Join(on("ext4"), on("xfs"))
 }
 
-func (b bench) onDisk(ctx context.Context, t *table, kind string) (err error) {
+// aBoxOnDisk is aBox with /opt and /data on a filesystem of a kind.
+func (b bench) aBoxOnDisk(ctx context.Context, kind, components string, do func(*box.Fleet, disk) error) (err error) {
 	d, err := newDisk(kind)
 	if err != nil {
 		return err
@@ -54,10 +60,14 @@ func (b bench) onDisk(ctx context.Context, t *table, kind string) (err error) {
 	if err := at.Boot(ctx); err != nil {
 		return err
 	}
-	f, err := b.enrolled(ctx, at, "all=stable,one=stable")
+	f, err := b.enrolled(ctx, at, components)
 	if err != nil {
 		return err
 	}
+	return do(f, d)
+}
+
+func (b bench) wearOf(ctx context.Context, t *table, kind string, f *box.Fleet, d disk) error {
 	const files, size = 5, 5 << 20
 	for _, load := range []struct {
 		name, text string

@@ -32,12 +32,12 @@ const far = 20 * time.Millisecond
 const looksMethod = `
 The fleet is simulated: heartbeats of boxes with three components each, in a stand-in for a bucket that delays each
 answer. It has no TLS, and runs on the same processors. update ends at its question (-plan). MiB are the most memory
-that any run of these commands had.`
+that any run of the command had.`
 
 // looks measures how long an operator waits for the state of a fleet whose bucket is far away.
 func looks(ctx context.Context, b bench, t *table) error {
 	t.title = fmt.Sprintf("Looking at a fleet whose bucket is %s away: ms, and how many of them a processor works", far)
-	t.head = []string{"", "status, first", "again", "update, first", "again", "why BOX", "MiB"}
+	t.head = []string{"", "status, first", "again", "update, first", "again", "why BOX", "status, MiB", "update, MiB"}
 	for _, boxes := range []int{10, 1_000, 10_000, 100_000} {
 		if err := look(ctx, b, t, boxes); err != nil {
 			return err
@@ -66,7 +66,7 @@ func look(ctx context.Context, how bench, t *table, boxes int) (err error) {
 	// The bucket is to take as little time as it can from who asks it: a real one has processors of its own.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	memory, kilobytes := filepath.Join(dir, "memory"), 0
+	memory, kilobytes := filepath.Join(dir, "memory"), map[string]int{}
 	run := func(args ...string) (cost, error) {
 		// Linux counts the memory of what started a program, too. So time(1) starts it, which has little.
 		c := exec.CommandContext(ctx, "time", append([]string{"-o", memory, "-f", "most: %M",
@@ -101,14 +101,15 @@ func look(ctx context.Context, how bench, t *table, boxes int) (err error) {
 			if err != nil {
 				return err
 			}
-			took[i], kilobytes = append(took[i], one), max(kilobytes, number(memory, "most:"))
+			took[i] = append(took[i], one)
+			kilobytes[c.args[0]] = max(kilobytes[c.args[0]], number(memory, "most:"))
 		}
 	}
 	row := []any{fmt.Sprintf("%d boxes", boxes)}
 	for _, c := range took {
 		row = append(row, c)
 	}
-	t.add(append(row, kilobytes>>10)...)
+	t.add(append(row, kilobytes["status"]>>10, kilobytes["update"]>>10)...)
 	return nil
 }
 
@@ -123,7 +124,7 @@ func (c costs) String() string {
 	for _, one := range c {
 		took, spent = append(took, one.took), append(spent, one.spent)
 	}
-	return fmt.Sprintf("%d (%d)", median(took).Milliseconds(), median(spent).Milliseconds())
+	return fmt.Sprintf("%s (%d)", spread(took), median(spent).Milliseconds())
 }
 
 func label(i int) contract.Label { return contract.Label(fmt.Sprintf("box-%05d", i)) }

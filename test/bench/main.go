@@ -83,6 +83,7 @@ type part struct {
 var parts = []part{
 	{"rolls", rollsMethod, rolls},
 	{"disks", disksMethod, disks},
+	{"memory", memoryMethod, memory},
 	{"restarts", restartsMethod, restarts},
 	{"deltas", deltasMethod, deltas},
 	{"images", imagesMethod, images},
@@ -189,6 +190,17 @@ func rest(ctx context.Context, d time.Duration) error {
 	case <-time.After(d):
 	}
 	return ctx.Err()
+}
+
+// spread returns the median of some times, and their range, in ms.
+func spread(all []time.Duration) string {
+	return fmt.Sprintf("%d [%d–%d]", median(all).Milliseconds(), slices.Min(all).Milliseconds(),
+		slices.Max(all).Milliseconds())
+}
+
+// ratio compares two medians.
+func ratio(own, peer []time.Duration) string {
+	return fmt.Sprintf("%.2f", float64(median(own))/float64(median(peer)))
 }
 
 func median[T int | int64 | float64 | time.Duration](v []T) T {

@@ -25,7 +25,8 @@ type page struct {
 const head = `# Benchmarks
 
 Sluice beside its peers. Each section was measured in one run, on the day and the machine that it names. Unless it says
-otherwise, a figure is a median, and so no upper bound. The [glossary](glossary.md) has the words.
+otherwise, a figure is a median, and so no upper bound. In square brackets are the least and the most of the rounds.
+The [glossary](glossary.md) has the words.
 
 ` + "`sudo make bench`" + ` measures all of it again, and writes this page.
 `

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,7 +34,7 @@ fsync for each file, after it has started all writes. On a real disk, it may tak
 // would take is counted.
 func rolls(ctx context.Context, b bench, t *table) error {
 	t.title = "From downloaded to working"
-	t.head = []string{"", "a roll, ms", "flushes", "computed, ms", "dpkg -i, ms", "flushes", "computed, ms"}
+	t.head = []string{"", "a roll, ms", "flushes", "computed, ms", "dpkg -i, ms", "flushes", "computed, ms", "roll ÷ dpkg"}
 	return b.aBox(ctx, "small=stable,many=stable,large=stable", func(f *box.Fleet) error {
 		for _, load := range []struct {
 			name, text      string
@@ -68,7 +69,8 @@ func rolls(ctx context.Context, b bench, t *table) error {
 					return err
 				}
 			}
-			t.add(append([]any{load.text}, append(rolled.cells(), packaged.cells()...)...)...)
+			t.add(slices.Concat([]any{load.text}, rolled.cells(), packaged.cells(),
+				[]any{ratio(rolled.took, packaged.took)})...)
 		}
 		return nil
 	})
@@ -92,7 +94,7 @@ func (c *moves) add(m move) {
 
 func (c *moves) cells() []any {
 	took, flushes := median(c.took), median(c.flushes)
-	return []any{took.Milliseconds(), flushes, (took + time.Duration(flushes)*slowFlush).Milliseconds()}
+	return []any{spread(c.took), flushes, (took + time.Duration(flushes)*slowFlush).Milliseconds()}
 }
 
 // fill makes a release: a folder that can be packed as a bundle and as a package. Half of each file can be compressed.

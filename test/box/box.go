@@ -68,6 +68,8 @@ type Box struct {
 	cmd  *exec.Cmd
 	done chan error
 	pid1 int
+
+	memoryGroup string // the folder of the control group that limits its memory, if any
 }
 
 // New makes a Stock box and boots it. dir is a folder that does not exist yet.
@@ -282,6 +284,9 @@ func (b *Box) Remove() error {
 	}
 	for _, d := range []string{"systemd", "unified", "."} {
 		removeGroups(filepath.Join("/sys/fs/cgroup", d, b.Name))
+	}
+	if b.memoryGroup != "" {
+		removeGroups(b.memoryGroup)
 	}
 	return errors.Join(append(errs, os.Remove(b.dir))...)
 }
