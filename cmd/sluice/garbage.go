@@ -11,7 +11,7 @@ import (
 // ends. So it spends little time on freeing memory, unless that would come to gigabytes.
 const (
 	usualGarbage      = 400
-	largeFleetGarbage = 50
+	largeFleetGarbage = 100
 	largeRoster       = 5 << 20 // bytes: about 20,000 boxes
 )
 

@@ -18,7 +18,10 @@ const bootsPerRound = 5
 const bootsMethod = `
 The box is a container whose disk is in memory. It has three components of six services each, which only sleep. The
 times are systemd's, from its own start: they have no firmware and no kernel in them. Boots with and without Sluice's
-units take turns, five of each in a round.`
+units take turns, five of each in a round.
+
+Most of the services' delay is systemd loading the path units of each component, with the services that those would
+start. The rest of the boot is the sandboxes of the prober, fetch and upkeep, one after the other.`
 
 // bootTimes has what each boot took.
 type bootTimes struct{ services, whole []time.Duration }

@@ -40,7 +40,10 @@ const doorMethod = `
 The clients are connections of one process, over loopback, on the same processors as the server. They are not boxes. At
 the door they wait for a promote. nginx is stopped while they ask for a file of the same size, and is timed from when
 it continues. A run ends when the last client has something to read. KiB are one reading: how much the server's
-resident memory has grown, without the kernel's buffers.`
+resident memory has grown, without the kernel's buffers.
+
+The door reads the store every 100 ms, and its time includes that wait. For each request that waits, Go's HTTP server
+keeps two goroutines and its buffers, beside those of TLS. nginx needs neither.`
 
 // door measures how long it takes until the last of many boxes that wait at a door hears of a promote. The peer answers
 // as many requests for a file of the same size. They lie there when it wakes up: so its clients cost nothing, either.

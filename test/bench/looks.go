@@ -32,7 +32,11 @@ const far = 20 * time.Millisecond
 const looksMethod = `
 The fleet is simulated: heartbeats of boxes with three components each, in a stand-in for a bucket that delays each
 answer. It has no TLS, and runs on the same processors. update ends at its question (-plan). MiB are the most memory
-that any run of the command had.`
+that any run of the command had.
+
+In a profile of the largest first look, about a third of the processor's time is the S3 client, a quarter the
+signatures, and a seventh JSON. The next look decodes the cache, the listing and the accepted boxes. The memory is the
+decoded heartbeats and their rows, all of which are held at once.`
 
 // looks measures how long an operator waits for the state of a fleet whose bucket is far away.
 func looks(ctx context.Context, b bench, t *table) error {

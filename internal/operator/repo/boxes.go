@@ -84,8 +84,11 @@ func (s *Snapshot) followers(ctx context.Context,
 // nobody has accepted any. An old deployment file is enough to report as a new box.
 func (s *Snapshot) TrustedHeartbeats(ctx context.Context) ([]status.Heartbeat, error) {
 	beats, err := s.heartbeats(ctx)
-	accepted := slices.DeleteFunc(slices.Clone(beats), func(b status.Heartbeat) bool { return b.Accepted.At.IsZero() })
-	if len(accepted) > 0 {
+	isNew := func(b status.Heartbeat) bool { return b.Accepted.At.IsZero() }
+	if !slices.ContainsFunc(beats, isNew) { // as is usual: then a large fleet is not copied
+		return beats, err
+	}
+	if accepted := slices.DeleteFunc(slices.Clone(beats), isNew); len(accepted) > 0 {
 		return accepted, err
 	}
 	return beats, err
@@ -100,6 +103,12 @@ func (s *Snapshot) Rows(ctx context.Context) ([]status.Row, error) {
 		return nil, err
 	}
 	return s.RowsOf(ctx, beats), nil
+}
+
+// ReadAhead reads what Rows will need, which also tells what has gone wrong.
+func (s *Snapshot) ReadAhead(ctx context.Context) {
+	beats, _ := s.heartbeats(ctx)
+	s.readFollowedPointers(ctx, status.PointerStates{}, beats)
 }
 
 // RowsOf returns the state of the boxes with these heartbeats.

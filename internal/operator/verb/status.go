@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"sluice/internal/contract"
@@ -57,14 +58,17 @@ func (request Status) Read(ctx context.Context, s *repo.Snapshot) (StatusResult,
 		Expiries: status.Expiries(rows, s.Trust, s.Now())}
 	result.Rollouts, result.Unjudged = s.Rollouts(ctx, rows, all)
 	result.Advice = append(result.Advice, groupAdvice(ctx, s, all)...)
+	var reading sync.WaitGroup // beside the listing of the pointers, which saves a round trip
+	reading.Go(func() { _, _ = s.Invitations(ctx) })
+	result.Streams, result.PastDays = status.Streams(rows, s.Now())
+	if len(request.Words) == 0 && request.Channel == "" {
+		result.Streams = append(result.Streams, Unfollowed(ctx, s, result.Streams)...)
+	}
+	reading.Wait()
 	result.Advice = append(result.Advice, arrivalAdvice(ctx, s)...)
 	result.Tries = TryWarnings(ctx, s)
 	if request.Suggest {
 		result.Advice = append(result.Advice, suggestWaves(s, all)...)
-	}
-	result.Streams, result.PastDays = status.Streams(rows, s.Now())
-	if len(request.Words) == 0 && request.Channel == "" {
-		result.Streams = append(result.Streams, Unfollowed(ctx, s, result.Streams)...)
 	}
 	return result, nil
 }

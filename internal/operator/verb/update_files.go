@@ -23,7 +23,7 @@ func (f Files) uploads(ctx context.Context, u Update, p *Plan, _ Progress) ([]re
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var reading sync.WaitGroup // a large bundle takes as long to read as a fleet to list
-	reading.Go(func() { _, _ = p.snapshot.TrustedHeartbeats(ctx) })
+	reading.Go(func() { p.snapshot.ReadAhead(ctx) })
 	defer reading.Wait()
 	upload, err := repo.ReadBundles(f.Paths, p.snapshot.Now())
 	if err == nil {
@@ -33,6 +33,7 @@ func (f Files) uploads(ctx context.Context, u Update, p *Plan, _ Progress) ([]re
 		cancel()
 		return nil, outcome.About(outcome.InputBundles, err)
 	}
+	reading.Wait() // a snapshot is for one goroutine at a time
 	head, err := p.snapshot.Head(ctx, contract.Target{Component: upload.Component, Channel: u.Channel})
 	if err == nil && (f.IfNew && skipUnlessNew(p, head, upload.Release) || skipIfUnderWay(ctx, p, head, upload.Release)) {
 		return nil, nil
