@@ -97,7 +97,10 @@ func (a *access) repoOf(ctx context.Context, h *profile.Home) (*repo.Repo, error
 	}
 	fitGarbage(h)
 	r := repo.NewRepo(h, s)
-	r.Notice = notices(ctx)
+	r.Notice = tellOnce()
+	if d := dialogOf(ctx); d != nil {
+		r.Notice = d.notice
+	}
 	r.Cache.Build = program.Version + " " + program.Date
 	r.Cache.Background = program.Later.Go
 	if user, remote := caller(); remote {
@@ -105,14 +108,6 @@ func (a *access) repoOf(ctx context.Context, h *profile.Home) (*repo.Repo, error
 		r.Scope = repo.ScopeOf(user)
 	}
 	return r, nil
-}
-
-// notices returns what takes the notices of a verb: its card, or else the terminal.
-func notices(ctx context.Context) func(string) {
-	if d := dialogOf(ctx); d != nil {
-		return d.notice
-	}
-	return tellOnce()
 }
 
 // recorder returns the repo in whose history a verb stands that works without a key; nil without a home.

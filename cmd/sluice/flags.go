@@ -76,15 +76,17 @@ func warnUnused(set *flag.FlagSet, when string, names ...string) {
 	}
 }
 
-// repeatable are the flags of which each value counts.
-var repeatable = []string{"file", "key", "only", "platform"}
+// isRepeatable reports whether each value of a flag counts.
+func (c command) isRepeatable(name string) bool {
+	return slices.Contains([]string{"file", "key", "platform"}, name) || name == "only" && c.path == "token"
+}
 
 // warnOverridden tells of flags that are typed with different values. That is no error: a script may append a flag to
 // override its own default. Through a console, the user's own command has said it.
-func warnOverridden(set *flag.FlagSet) {
-	set.Visit(func(f *flag.Flag) {
+func (c command) warnOverridden() {
+	c.set.Visit(func(f *flag.Flag) {
 		values := slices.Compact(slices.Clone(program.Given(f)))
-		if len(values) > 1 && program.Typed(set, f.Name) && !slices.Contains(repeatable, f.Name) && consoleJob() == nil {
+		if len(values) > 1 && program.Typed(c.set, f.Name) && !c.isRepeatable(f.Name) && consoleJob() == nil {
 			program.Eprintf("warning: -%s is given more than once, and only the last one counts\n", f.Name)
 		}
 	})

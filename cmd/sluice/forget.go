@@ -29,31 +29,18 @@ func forget() *ffcli.Command {
 			return err
 		}
 		user, _ := caller()
-		plan, where, err := planForget(ctx, a, verb.Forget{Label: label, Caller: user.Label})
+		request := verb.Forget{Label: label, Caller: user.Label}
+		s, err := a.openToSign(ctx)
+		if err != nil {
+			return forgetUserAlone(ctx, a, out, request, err)
+		}
+		plan, err := request.Plan(ctx, s)
 		if err != nil {
 			return err
 		}
-		gone := strings.Join(forgotten(plan, where), ", and ")
-		for _, text := range forgetWarnings(plan) {
-			program.Eprintf("warning: %s\n", text)
-		}
-		if out.plan {
-			out.say("To forget: %s\n", gone)
-			return showForgetEffects(out, plan)
-		}
-		if d := dialogOf(ctx); d != nil {
-			err = d.agree(ctx, forgetCard(plan))
-		} else {
-			err = confirm(ctx, a.yes, fmt.Sprintf("forget %s?", gone))
-		}
-		if err != nil {
+		if err := carryOutForget(ctx, a, out, plan, " of "+s.Store.String()); err != nil {
 			return err
 		}
-		if err := plan.Commit(ctx); err != nil {
-			return err
-		}
-		out.sayLines(forgottenLines(plan))
-		dialogOf(ctx).done(resultOf(append(forgottenLines(plan), leftToDo(plan)...)))
 		return showForgetEffects(out, plan)
 	}
 	return &ffcli.Command{Name: "forget", ShortHelp: "remove a box, so that its name is free again",
@@ -65,24 +52,49 @@ func forget() *ffcli.Command {
 		Exec: program.Operand("give one box: sluice forget LABEL", run)}
 }
 
-// planForget also returns where the box is. If the store can't be read, the plan is for a user alone.
-func planForget(ctx context.Context, a *access, request verb.Forget) (_ *verb.ForgetPlan, where string, _ error) {
-	s, unread := a.openToSign(ctx)
-	if unread == nil {
-		plan, err := request.Plan(ctx, s)
-		return plan, " of " + s.Store.String(), err
+// carryOutForget shows a plan, or asks and commits it. where follows the name of a box.
+func carryOutForget(ctx context.Context, a *access, out output, plan *verb.ForgetPlan, where string) (err error) {
+	gone := strings.Join(forgotten(plan, where), ", and ")
+	for _, text := range forgetWarnings(plan) {
+		program.Eprintf("warning: %s\n", text)
 	}
+	if out.plan {
+		out.say("To forget: %s\n", gone)
+		return nil
+	}
+	if d := dialogOf(ctx); d != nil {
+		err = d.agree(ctx, forgetCard(plan))
+	} else {
+		err = confirm(ctx, a.yes, fmt.Sprintf("forget %s?", gone))
+	}
+	if err != nil {
+		return err
+	}
+	if err := plan.Commit(ctx); err != nil {
+		return err
+	}
+	out.sayLines(forgottenLines(plan))
+	dialogOf(ctx).done(resultOf(append(forgottenLines(plan), leftToDo(plan)...)))
+	return nil
+}
+
+// forgetUserAlone takes a user's access away although the deployment can't be opened. It still fails: a box or an
+// invitation may have the name, too.
+func forgetUserAlone(ctx context.Context, a *access, out output, request verb.Forget, unopened error) error {
 	home, err := profile.FindHome(a.deployment, a.store)
-	if err != nil || ctx.Err() != nil {
-		return nil, "", unread
+	if err != nil || out.plan || ctx.Err() != nil {
+		return unopened
 	}
 	plan, err := request.PlanForUser(ctx, home)
 	if err != nil || plan.User == nil {
-		return nil, "", cmp.Or(err, unread)
+		return unopened
 	}
-	notices(ctx)(fmt.Sprintf("warning: boxes and invitations are not looked at, and the history will not show this: %s",
-		unread))
-	return plan, "", nil
+	if err := carryOutForget(ctx, a, out, plan, ""); err != nil {
+		return err
+	}
+	out.sayLines(leftToDo(plan))
+	return fmt.Errorf("the access of %s is revoked, but the history lacks that, and no box or invitation was looked "+
+		"at: %w", request.Label, unopened)
 }
 
 // forgotten lists who has the name. where follows that of a box.

@@ -34,7 +34,7 @@ func (o *output) planFlag(set *flag.FlagSet) {
 // about to change something all the same.
 func (c command) warnOfIgnored(run verbFunc) verbFunc {
 	return func(ctx context.Context, operands []string) error {
-		warnOverridden(c.set)
+		c.warnOverridden()
 		exported, _ := strconv.ParseBool(os.Getenv(config.Key("plan")))
 		if plan := c.set.Lookup("plan"); exported && plan != nil && len(program.Given(plan)) == 0 {
 			program.Eprintf("warning: 'sluice %s' ignores SLUICE_PLAN: to change nothing, type -plan\n", c.path)

@@ -19,7 +19,7 @@ const (
 	maxPage    = 8 << 20 // bytes of a part of a listing: 1,000 keys and what is told of them
 	maxTags    = 1 << 18 // of XML in a part: 10,000 keys
 	maxKeys    = 1 << 14 // in a part. Decoded, an empty one takes sixty times its bytes
-	maxPages   = 1 << 11 // of a listing. They may have fewer keys, or none
+	maxPages   = 1 << 11 // of a listing, or of one of its ranges. They may have fewer keys, or none
 	maxEntries = 1 << 20 // in a listing: ten for each box of a fleet of 100,000
 )
 
@@ -110,8 +110,11 @@ func EntriesLike(ctx context.Context, s Store, prefix string, expected []string,
 		for end := size; end < len(expected); end += size {
 			bounds = append(bounds, expected[end-1])
 		}
-		if bucket.listRanges(ctx, prefix, append(bounds, ""), found) == nil {
-			return nil
+		_, err := on(whole, "listing", strings.TrimSuffix(prefix, "/"), func(string) (any, error) {
+			return nil, bucket.listRanges(ctx, prefix, append(bounds, ""), found)
+		})
+		if err == nil || errors.Is(err, ErrTooLarge) {
+			return err
 		}
 	}
 	return s.Entries(ctx, prefix, found) // not every server sorts its keys, or takes start-after

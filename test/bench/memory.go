@@ -32,7 +32,7 @@ fails if the kernel kills a process, or if the box does not use the delta.`
 // memory shows that a box needs little memory, however large a release is.
 func memory(ctx context.Context, b bench, t *table) error {
 	t.title = "A large release on a box with 128 MiB"
-	t.head = []string{"", "bytes downloaded", "s", "MiB at most", "processes killed"}
+	t.head = []string{"", "bytes downloaded", "seconds", "MiB at most", "processes killed"}
 	listed, err := fromTestRun(ctx, "large-program")
 	if err != nil {
 		return err

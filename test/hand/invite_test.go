@@ -433,10 +433,10 @@ func TestAPersonIsForgottenWithoutTheStore(t *testing.T) {
 	w := newWorld(t)
 	w.token("mallory", "-role", "owner")
 	w.must(os.Rename(w.bucket, w.bucket+".away"))
-	if status, _ := run(t, "sluice", "forget", "box-1", "-yes"); status == 0 {
-		t.Error("a box is said to be forgotten")
+	if status, _ := run(t, "sluice", "forget", "mallory", "-yes"); status == 0 {
+		t.Error("a box of that name would seem to be forgotten")
 	}
-	if w.ok("sluice", "forget", "mallory", "-yes"); strings.Contains(w.ok("sluice", "token", "-json"), "mallory") {
+	if strings.Contains(w.ok("sluice", "token", "-json"), "mallory") {
 		t.Error("the token is still there")
 	}
 }

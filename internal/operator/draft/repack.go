@@ -24,6 +24,17 @@ const minOffered = 1 << 20
 // Repack stores the entries of the jars and zip files in a folder, if that is wanted. If nobody has said whether it is,
 // it only offers that. It returns what there is to say. A file that can't be repacked stays as it is.
 func Repack(ctx context.Context, dir string, wanted *bool) (said []string, _ error) {
+	switch {
+	case !exists(filepath.Join(dir, recordFile)):
+		return repackFolder(ctx, dir, wanted)
+	case wanted != nil && *wanted: // the next merge would keep the old files, as the user's edits
+		return nil, outcome.Guide("%q was made with -from, so repack it that way: 'sluice bundle -from SOURCE %[1]s "+
+			"-repack'", dir)
+	}
+	return nil, nil
+}
+
+func repackFolder(ctx context.Context, dir string, wanted *bool) (said []string, _ error) {
 	if wanted != nil && !*wanted {
 		return nil, nil
 	}
@@ -53,11 +64,11 @@ func Repack(ctx context.Context, dir string, wanted *bool) (said []string, _ err
 	})
 	switch some := phrase.Some(names, maxNamed); {
 	case wanted != nil && total > 0:
-		said = append(said, fmt.Sprintf("repacked without compression, for smaller deltas: %s. The entries are the same, and "+
-			"the file has another checksum. -repack=false leaves a file as it comes", some))
+		said = append(said, fmt.Sprintf("repacked without compression, for smaller deltas: %s. The entries are the same, "+
+			"and the file has another checksum. -repack=false leaves a file as it comes", some))
 	case total >= minOffered:
 		said = append(said, fmt.Sprintf("deltas of compressed files are large: %s. -repack stores their entries without "+
-			"compression, and -repack=false ends this advice", some))
+			"compression, and -repack=false leaves this advice out", some))
 	}
 	return said, err
 }
@@ -96,7 +107,7 @@ func (d *draft) repack(ctx context.Context) error {
 	if path.Ext(d.request.Source) == jar {
 		wanted = cmp.Or(wanted, new(true))
 	}
-	said, err := Repack(ctx, d.dir, wanted)
+	said, err := repackFolder(ctx, d.dir, wanted)
 	d.warned = append(d.warned, said...)
 	return err
 }

@@ -47,6 +47,13 @@ func TestWhichJarsAreRepacked(t *testing.T) {
 				t.Error("the source has changed")
 			}
 			golden.Wording(t, "said: "+strings.Join(result.Warnings, "\n"))
+			if _, err := Repack(t.Context(), request.Folder, new(true)); err == nil {
+				t.Error("a folder is repacked behind the back of its record")
+			}
+			_, err = Repack(t.Context(), filepath.Dir(source), new(true))
+			if left, _ := os.ReadFile(source); err != nil || bytes.Equal(left, deflated.Bytes()) {
+				t.Errorf("a folder without a record is not repacked: %v", err)
+			}
 		})
 	}
 }

@@ -122,8 +122,8 @@ func (i Invite) checkName(ctx context.Context, s *repo.Snapshot, open []contract
 			"name, or withdraw it", i.Name)
 	}
 	if user, err := findUser(ctx, s.Home, i.Name); err != nil || user != nil {
-		return cmp.Or(err, outcome.About(outcome.InputName, outcome.Guide("a user of the console is called %s, and to forget "+
-			"one would forget both: choose another name", i.Name)))
+		return cmp.Or(err, outcome.About(outcome.InputName, outcome.Guide("a user of the console is called %s, and to "+
+			"forget one would forget both: choose another name", i.Name)))
 	}
 	roster, err := s.Roster(ctx)
 	if err != nil {
