@@ -191,6 +191,7 @@ func TestConsoleGoesAway(t *testing.T) {
 	w := newWorld(t)
 	d := openDesk(w)
 	p := signIn(w, browser.Start(t), d, "owner", true, false)
+	w.await("the page to have its script", func() bool { return browser.Eval[bool](p, `typeof look === "function"`) })
 	p.Unanswered.Store(true)
 	d.kill()
 	p.See("", "There has been no answer since")
@@ -198,6 +199,18 @@ func TestConsoleGoesAway(t *testing.T) {
 	d.start()
 	p.See("RootWebArea", w.name)
 	p.None("", "There has been no answer since")
+
+	p.Press("link", "Releases")
+	p.Write("Waves", "1,50%")
+	for _, move := range [][2]string{{w.bucket, w.bucket + ".away"}, {w.bucket + ".away", w.bucket}} {
+		w.must(os.Rename(move[0], move[1]))
+		w.await("the page to tell whether the store is there", func() bool {
+			return browser.Eval[bool](p, `!document.getElementById("stale")`) == (move[1] == w.bucket)
+		})
+	}
+	if typed := browser.Eval[string](p, `document.querySelector("[name=waves]").value`); typed != "1,50%" {
+		t.Errorf("of what was typed before the store went away, %q is left", typed)
+	}
 }
 
 // A sole owner is warned of the end of their token, and renews it without a command line or a script.
@@ -286,6 +299,7 @@ func story(w *world, chromium context.Context, d *desk) {
 		w.t.Error("the page was loaded again, has lost its focus, or has kept its icon")
 	}
 	p.Press("link", "Overview")
+	p.See("heading", "1 box needs you") // the next one is also on the page that it leaves
 	p.See("heading", "edge 1.5.0 failed on shop-0002")
 	p.None("", "DATABASE_URL is not set")
 	p.Press("DisclosureTriangle", "Last lines of the log")

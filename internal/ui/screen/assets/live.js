@@ -49,7 +49,8 @@ function unanswered() {
 
 const icon = (page) => page.querySelector("link[rel=icon]");
 
-let looking = false;
+let looking = false, typed = false;
+main?.addEventListener("input", () => typed = true);
 async function look() {
   if (looking) return unanswered();
   if (document.hidden && new Date() - heard < unseenEvery) return;
@@ -66,7 +67,10 @@ async function look() {
     document.title = page.title;
     update(icon(document), icon(page));
     if (!next.hasAttribute("data-live")) clearInterval(timer);
-    update(main, next);
+    // While the store can't be read, a page has no forms. What somebody has typed must outlast that.
+    const stale = page.getElementById("stale");
+    if (!stale || !typed) update(main, next);
+    else if (!document.getElementById("stale")) main.prepend(stale);
   } catch { unanswered(); } finally { looking = false; }
 }
 const timer = main ? setInterval(look, every) : 0;
