@@ -139,7 +139,7 @@ func rolling(after time.Duration, change func(n int, r status.Row) status.Row) f
 	n := status.Tally{}
 	for i := range 9 {
 		r := change(i, shop(i, "hello", "1.5.0"))
-		if n.Rows = append(n.Rows, r); r.State == status.Current {
+		if n.Rows = append(n.Rows, &r); r.State == status.Current {
 			n.Done++
 		}
 	}

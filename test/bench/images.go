@@ -191,6 +191,9 @@ func (i imageBench) update(ctx context.Context, f *box.Fleet, image, what string
 	if i.plots == nil {
 		i.plots = []bars{plot}
 	}
+	if best := min(xdelta, tarDiff, u.layers) + description; u.delta > best {
+		return u, fmt.Errorf("%s takes %d bytes, and %d with a peer", what, u.delta, best)
+	}
 	return u, nil
 }
 

@@ -108,6 +108,18 @@ var features = []feature{
 			}
 		},
 	},
+	{ // an invitation that has ended, whose id stands in the list of accepted boxes
+		command: unreleased,
+		use: func(w *world) {
+			if w.home == operatorHome {
+				w.sluice("invite", "guest")
+				w.sluice("forget", "guest", "-yes")
+			}
+		},
+		check: func(w *world, _ int) {
+			w.expect("a box counts as new", strings.Contains(w.sluice("status", "-json"), `"new": true`), false)
+		},
+	},
 	{ // a probe that is watched after the soak, and names its service
 		command: unreleased, box: unreleased, reader: unreleased,
 		pack: func(r *recipe) {

@@ -50,8 +50,18 @@ func (u apiUser) read(path, place string) string {
 	return fmt.Sprint(value)
 }
 
-// asks makes a request without a body. A refusal must have the code of its status.
-func (u apiUser) asks(method, path string) (int, string) {
+// asks is asksOnce, until a busy machine has read the store.
+func (u apiUser) asks(method, path string) (status int, body string) {
+	u.d.w.t.Helper()
+	u.d.w.await("a reading", func() bool {
+		status, body = u.asksOnce(method, path)
+		return !strings.Contains(body, fleet.ErrSlow.Error())
+	})
+	return status, body
+}
+
+// asksOnce makes a request without a body. A refusal must have the code of its status.
+func (u apiUser) asksOnce(method, path string) (int, string) {
 	w := u.d.w
 	w.t.Helper()
 	r, err := http.NewRequest(method, u.d.url+"/api/v1/"+w.name+path, nil)

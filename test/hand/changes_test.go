@@ -118,26 +118,35 @@ func (u apiUser) discard(s changes.State) changes.State {
 func (u apiUser) carryOut(r changes.Request, files ...string) changes.Result {
 	t := u.d.w.t
 	t.Helper()
-	before := u.d.written()
+	before := u.d.settled()
 	discarded := u.discard(u.plan(r, files...))
 	if discarded.Phase != changes.Discarded || u.commit(discarded).Problem.Code != changes.Conflict {
 		t.Errorf("%+v", discarded)
 	}
-	if !maps.Equal(before, u.d.written()) {
+	if !maps.Equal(before, u.d.settled()) {
 		t.Error("a plan has written something")
 	}
 	done := u.commit(u.plan(r, files...))
-	after := u.d.written()
+	after := u.d.settled()
 	if done.Phase != changes.Done || maps.Equal(before, after) {
 		t.Fatalf("%+v, %v", done, done.Problem)
 	}
 	if u.commit(done).Phase != changes.Done || u.discard(done).Problem.Code != changes.Conflict ||
-		!maps.Equal(after, u.d.written()) {
+		!maps.Equal(after, u.d.settled()) {
 		t.Error("another answer has changed something")
 	}
 	then := strings.Join(append([]string{"then: " + done.Result.Text}, done.Result.Notes...), "\n")
 	tells(t, cardText(*done.Plan)+then, "shop-1", "BOX", "shop-2", "BOX") // either may be the first witness
 	return *done.Result
+}
+
+// settled is written, once no upload is left. A change has its last phase before its command has ended.
+func (d *desk) settled() map[string]string {
+	d.w.await("the uploads of commands to go", func() bool {
+		left, _ := filepath.Glob(filepath.Join(d.w.dir, "uploads", "job-*", "*"))
+		return len(left) == 0
+	})
+	return d.written()
 }
 
 // written returns the files of the store and of the console's folder, and the people.
@@ -147,6 +156,9 @@ func (d *desk) written() map[string]string {
 		d.w.must(filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 			if data, unread := os.ReadFile(path); unread == nil {
 				all[path] = string(data)
+			}
+			if os.IsNotExist(err) && path != root { // the folder of a command that has just ended
+				return nil
 			}
 			return err
 		}))

@@ -77,12 +77,11 @@ func (f *folder) edit(name, old, new string) {
 	check(f.t, os.WriteFile(name, []byte(strings.Replace(text, old, new, 1)), 0o644))
 }
 
-// begin makes the folder of a source, and returns its bundle. The folder then gets the gate of tests.
-func (f *folder) begin(source string) string {
+// begin makes the folder of a source, with the gate of tests.
+func (f *folder) begin(source string) {
 	f.t.Helper()
-	bundle := f.pack("-from " + source)
+	f.pack("-from " + source)
 	f.edit(manifest, `"pass_within": "60s"`, box.Quick)
-	return bundle
 }
 
 // packBroken packs the last release. Without restarts, its gate ends when it does, however busy the machine is.

@@ -65,7 +65,8 @@ func TestReleases(t *testing.T) {
 		t.Run(i.name, func(t *testing.T) {
 			t.Parallel()
 			f := newFolder(t, i.name)
-			bundles := map[string]string{first: f.begin(i.forms[0](f, first))}
+			f.begin(i.forms[0](f, first))
+			bundles := map[string]string{first: f.pack("")}
 			f.edit(f.unit(), "Type=exec\n", "Type=exec\nNice=1\n") // which each release must keep
 			bundles[second] = f.pack("-from " + i.forms[1](f, second))
 			bundles[broken] = f.packBroken(i.forms[2](f, broken))

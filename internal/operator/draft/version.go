@@ -21,8 +21,8 @@ import (
 )
 
 // askTime is how long a program may take to tell its version. One that takes the question for something else may
-// begin to serve.
-const askTime = 5 * time.Second
+// begin to serve. Tests allow more.
+var askTime = 5 * time.Second
 
 // inVersion returns a text as a version can have it.
 func inVersion(text string) string { return notInVersion.ReplaceAllString(text, "-") }

@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"testing"
+	"time"
 
 	"sluice/internal/contract"
 	"sluice/internal/durable"
@@ -79,3 +80,5 @@ func TestVersionInBuild(t *testing.T) {
 		}
 	}
 }
+
+func init() { askTime = 2 * time.Minute } // a busy machine must not change what is guessed

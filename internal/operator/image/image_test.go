@@ -152,11 +152,16 @@ func TestBadImages(t *testing.T) {
 			layout := oci.Layout(t.TempDir())
 			layout.Name(t, map[string]v1.Descriptor{"1": c.make(t, layout)})
 			runtime.GC()
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
 			ctx := &watchedHeap{Context: t.Context()}
 			dir := t.TempDir()
 			image, err := Open(ctx, string(layout), dir)
 			if err == nil {
 				err = cmp.Or(image.Variants["linux-amd64"].Write(ctx, dir), image.Close())
+			}
+			if runtime.ReadMemStats(&after); ctx.most == 0 { // it was too quick to be watched
+				ctx.most = after.TotalAlloc - before.TotalAlloc
 			}
 			if err == nil || errors.Is(err, errDamaged) != c.damaged || ctx.most > maxHeap {
 				t.Fatalf("with %d MiB: %v", ctx.most>>20, err)

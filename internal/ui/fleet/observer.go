@@ -21,7 +21,8 @@ const (
 	readTime     = 2 * time.Minute        // the first look at a large fleet is slow, above all on a busy machine
 )
 
-var errSlow = errors.New("the store is slow to answer")
+// ErrSlow is why a reading is stale while the next one is under way.
+var ErrSlow = errors.New("the store is slow to answer")
 
 // An Observer reads a deployment for all who look at it, once for all of them. While nobody looks, it reads nothing.
 type Observer struct {
@@ -73,7 +74,7 @@ func (o *Observer) Reading(ctx context.Context) (*Reading, error) {
 			o.mu.Lock()
 		case <-impatient:
 			o.mu.Lock()
-			return last.Stale(errSlow), nil
+			return last.Stale(ErrSlow), nil
 		case <-ctx.Done():
 			o.mu.Lock()
 			return nil, ctx.Err()
@@ -91,7 +92,7 @@ func (o *Observer) Latest() (*Reading, error) {
 
 func (o *Observer) latest() (*Reading, error) {
 	if o.failure == nil && o.last == nil {
-		return nil, errSlow
+		return nil, ErrSlow
 	}
 	if o.failure != nil && o.last != nil {
 		return o.last.Stale(o.failure), nil

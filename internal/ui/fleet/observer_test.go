@@ -15,7 +15,7 @@ func TestAStoreThatHangs(t *testing.T) {
 		defer close(hangs)
 		o := &Observer{last: &Reading{}, Open: func() (*repo.Repo, error) {
 			<-hangs
-			return nil, errSlow
+			return nil, ErrSlow
 		}}
 		for _, most := range []time.Duration{patience, 0} {
 			began := time.Now()
