@@ -24,7 +24,7 @@ type page struct {
 
 const head = `# Benchmarks
 
-Sluice beside its peers. Each section was measured in one run, on the day and the machine that it names. Unless it says
+Sluice beside its peers. Each figure is from one run with its peers, on the day and machine below it. Unless it says
 otherwise, a figure is a median, and so no upper bound. In square brackets are the least and the most of the rounds.
 The [glossary](glossary.md) has the words.
 
