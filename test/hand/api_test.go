@@ -164,7 +164,8 @@ func TestReadingThroughTheAPI(t *testing.T) {
 			for role, user := range map[contract.Role]apiUser{contract.RoleViewer: eve, contract.RoleBuild: ci,
 				contract.RoleOwner: ann} {
 				status, body := user.asks(method, path)
-				if (status == http.StatusForbidden) == role.Includes(contract.Role(least)) {
+				outOfScope := role == contract.RoleBuild && strings.HasSuffix(path, "/logs") // ci is only for one channel
+				if allowed := role.Includes(contract.Role(least)) && !outOfScope; (status == http.StatusForbidden) == allowed {
 					t.Errorf("%s for %s: status %d: %s", pattern, role, status, body)
 				}
 				if role != contract.RoleOwner && strings.Contains(body, logLine) || strings.Contains(body, secret) {
